@@ -23,7 +23,7 @@ from benchmarks.tools import all_tools
 from rehearsal import Lab, Node
 from rehearsal.directory import site_file
 from runbook._util.concurrency import poll
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.services.zookeeper.client import four_letter_word
 
 Fault = Callable[[Lab], AbstractContextManager[None]]
@@ -71,7 +71,7 @@ def time_failure(command: str, node: str) -> float:
     return done.wall
 
 
-def time_ansible(rivals: Path, steps: Sequence[dict[str, Step]]) -> float:
+def time_ansible(rivals: Path, steps: Sequence[dict[str, FactStep]]) -> float:
     """Return the seconds of the playbook of all steps while a host is dead."""
     options = ("--check", "--timeout", "10")
     return lab.play(rivals, lab.site(), *rollout.playbook(steps), *options, status=ANSIBLE_UNREACHABLE).wall

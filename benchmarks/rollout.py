@@ -34,7 +34,7 @@ from benchmarks.tracing import HostWork, traced
 from rehearsal.directory import site_file
 from runbook.engine.applying.fetching import script_of
 from runbook.engine.hosts import Hosts
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.hosts.facts.host import batches_of
 from runbook.records import journal
 from runbook.run.notebooks import notebooks_in
@@ -49,13 +49,13 @@ COLOURS = ("#d9d9d9", "#f4a259", "#f9dc8c")
 # the playbook
 
 
-def steps_of_notebooks() -> list[dict[str, Step]]:
+def steps_of_notebooks() -> list[dict[str, FactStep]]:
     """Run the code of all chapters in mode verify. Return their SSH steps in order, each by the name of its hosts."""
-    steps: list[dict[str, Step]] = []
+    steps: list[dict[str, FactStep]] = []
     plan = Hosts._probe_and_plan  # which both `apply` and `rolling` call
 
     def recording(hosts: Hosts, given: Any, *arguments: Any, **options: Any) -> Any:
-        labelled: dict[str, dict[str, Step]] = defaultdict(dict)
+        labelled: dict[str, dict[str, FactStep]] = defaultdict(dict)
         for host in hosts:
             for step in given(host) if callable(given) else given:
                 labelled[step.label][host.name] = step
@@ -79,7 +79,7 @@ def steps_of_notebooks() -> list[dict[str, Step]]:
     return steps
 
 
-def module_of(step: Step) -> tuple[str, dict[str, Any]]:
+def module_of(step: FactStep) -> tuple[str, dict[str, Any]]:
     """Return the module of Ansible that checks a step, and its arguments. Else `command` fetches its first facts."""
     if type(step) is File and isinstance(step.content, str) and not step.secret:
         attributes = {"mode": step.mode, "owner": step.owner, "group": step.group}
@@ -93,7 +93,7 @@ def module_of(step: Step) -> tuple[str, dict[str, Any]]:
         state = "started" if step.running else "stopped"
         return "systemd_service", {"name": step.name, "state": state, "enabled": step.enabled}
     scripts = "".join(f"({script_of(batch)})\n" for batch in batches_of(step.needed_facts))
-    return "command", {"cmd": "/bin/sh -s", "stdin": _literal(scripts + step.probe())}
+    return "command", {"cmd": "/bin/sh -s", "stdin": _literal(scripts)}
 
 
 def _literal(text: str) -> dict[str, str]:
@@ -101,7 +101,7 @@ def _literal(text: str) -> dict[str, str]:
     return {"__ansible_unsafe": text}
 
 
-def playbook(steps: Sequence[dict[str, Step]]) -> tuple[list[Task], dict[str, dict[str, Any]]]:
+def playbook(steps: Sequence[dict[str, FactStep]]) -> tuple[list[Task], dict[str, dict[str, Any]]]:
     """Return a task for each step, which its hosts run at the same time, and the variables of each host."""
     tasks: dict[str, Task] = {}
     variables: dict[str, dict[str, Any]] = defaultdict(dict)
@@ -119,7 +119,7 @@ def playbook(steps: Sequence[dict[str, Step]]) -> tuple[list[Task], dict[str, di
     return list(tasks.values()), variables
 
 
-def by_ansible(rivals: Path, steps: Sequence[dict[str, Step]]) -> float:
+def by_ansible(rivals: Path, steps: Sequence[dict[str, FactStep]]) -> float:
     """Return the seconds of the playbook. Raises BenchmarkError unless it finds every step unchanged."""
     done = lab.play(rivals, lab.site(), *playbook(steps), "--check")
     if sum(map(int, re.findall(r"ok=(\d+) +changed=0 ", done.output))) != sum(map(len, steps)):

@@ -8,8 +8,7 @@ from typing import Any
 from benchmarks.fleet import VERSION, BenchmarkError, Fleet
 from benchmarks.workload import steps_of
 from runbook.engine.applying.fetching import script_of
-from runbook.engine.probing import ProbedState
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.hosts.facts import Found, HostFacts, Missing
 from runbook.hosts.facts.fact import Fact, FactAnswer
 from runbook.hosts.facts.host import batches_of
@@ -55,14 +54,14 @@ def write(fleet: Fleet) -> None:
     (fleet.directory / "scripts.json").write_text(json.dumps(scripts))
 
 
-def _change(step: Step) -> str:
-    change = step.plan(ProbedState("", _BareHost(lambda batches: {})))
+def _change(step: FactStep) -> str:
+    change = step.plan_on(_BareHost(lambda batches: {}), frozenset())
     if change is None:
         raise BenchmarkError(f"{step.label}: no change planned for a bare host")
     return step.script(change)
 
 
-def _desired(step: Step) -> str:
+def _desired(step: FactStep) -> str:
     match step:
         case File(content=bytes(content)):
             return f"{step.path}\0{content.decode()}\0"

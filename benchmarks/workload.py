@@ -7,17 +7,17 @@ from typing import Any
 
 from benchmarks.fleet import PACKAGE, SERVICE, Fleet
 from runbook.engine import hosts
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.hosts.ssh import session, state_directory
 from runbook.hosts.ssh.heartbeat import Watchdog
 from runbook.hosts.ssh.shell import quote
 from runbook.steps import File, Package, Service
 
 
-def steps_of(fleet: Fleet) -> Callable[[str], list[Step]]:
+def steps_of(fleet: Fleet) -> Callable[[str], list[FactStep]]:
     """Return the function that makes the steps for the host with a given address."""
 
-    def of(address: str) -> list[Step]:
+    def of(address: str) -> list[FactStep]:
         return [
             *(
                 File(str(target), source.read_bytes(), owner=fleet.user, group=fleet.group)

@@ -31,7 +31,7 @@ from runbook import cli
 from runbook.cluster.causes import Area
 from runbook.cluster.causes.catalogue import causes_of
 from runbook.cluster.causes.cause import in_general
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.services.common.daemon.costs import COSTS, Cost, CostRow
 from runbook.site import editor_schema, schema, values
 from runbook.site.roles import ROLES
@@ -221,12 +221,14 @@ def _help(command: click.Command) -> str:
 # steps
 
 
-def steps() -> list[type[Step]]:
+def steps() -> list[type[FactStep]]:
     """Return the kinds of steps that are for general use: those of `runbook.steps`."""
     package = f"{runbook.steps.__name__}."
     for module in pkgutil.walk_packages(runbook.steps.__path__, package):
         import_module(module.name)
-    found = {kind for kind in _subclasses(Step) if not inspect.isabstract(kind) and kind.__module__.startswith(package)}
+    found = {
+        kind for kind in _subclasses(FactStep) if not inspect.isabstract(kind) and kind.__module__.startswith(package)
+    }
     return sorted(found, key=lambda kind: (kind.__module__, kind.__name__))
 
 

@@ -24,14 +24,12 @@ if TYPE_CHECKING:
     from runbook.engine.checks import CheckResult as CheckResult
     from runbook.engine.checks import Precondition as Precondition
     from runbook.engine.diff import Differences as Differences
-    from runbook.engine.fact_step import FactStateStep as FactStateStep
-    from runbook.engine.fact_step import FactStep as FactStep
     from runbook.engine.gates.request import GateRequest as GateRequest
     from runbook.engine.hosts import Hosts as Hosts
     from runbook.engine.modes import Mode as Mode
     from runbook.engine.results import ApplyResult as ApplyResult
-    from runbook.engine.step import StateStep as StateStep
-    from runbook.engine.step import Step as Step
+    from runbook.engine.step import FactStateStep as FactStateStep
+    from runbook.engine.step import FactStep as FactStep
     from runbook.errors import RunbookError as RunbookError
     from runbook.errors import StepFailed as StepFailed
     from runbook.events import Note as Note
@@ -41,6 +39,7 @@ if TYPE_CHECKING:
     from runbook.hosts.facts.fact import Fetched as Fetched
     from runbook.hosts.facts.fact import Found as Found
     from runbook.hosts.facts.fact import Missing as Missing
+    from runbook.hosts.facts.fact import Probe as Probe
     from runbook.hosts.facts.fact import SingleFact as SingleFact
     from runbook.hosts.facts.fact import Unknown as Unknown
     from runbook.hosts.facts.files import DirectoryEntries as DirectoryEntries
@@ -87,7 +86,7 @@ _PUBLIC = {
     "events": ("Note", "emit_note"),
     "hosts.facts.containers": ("InspectedContainer",),
     "hosts.facts.disks": ("Disk",),
-    "hosts.facts.fact": ("Fetched", "Found", "Missing", "SingleFact", "Unknown"),
+    "hosts.facts.fact": ("Fetched", "Found", "Missing", "Probe", "SingleFact", "Unknown"),
     "hosts.facts.files": ("DirectoryEntries", "FileText", "PathStatus"),
     "hosts.facts.host": ("HostFacts",),
     "hosts.facts.listeners": ("ListeningSockets",),
@@ -108,8 +107,7 @@ _PUBLIC = {
     "hosts.ssh.shell": ("quote",),
     "_util.pipes": ("pipeline",),
     "engine.change": ("Change",),
-    "engine.fact_step": ("FactStateStep", "FactStep"),
-    "engine.step": ("StateStep", "Step"),
+    "engine.step": ("FactStateStep", "FactStep"),
     "secrets": ("SecretReference",),
     "site": ("Site",),
     "site.arguments": ("HostNames", "OperationArguments"),
@@ -127,6 +125,10 @@ __all__ = sorted(_MODULES)
 
 def __getattr__(name: str) -> object:
     """Import and return a public name."""
+    if name in ("Step", "StateStep"):  # `from runbook import` would drop the message of an AttributeError
+        raise ImportError(
+            f"`{name}` is gone: subclass `Fact{name}`, and list a `Probe` in `needed_facts` (see CHANGELOG.md)"
+        )
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(import_module(_MODULES[name]), name)

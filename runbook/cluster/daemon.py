@@ -18,7 +18,7 @@ from runbook.engine.hosts import DEADLINE, Hosts, Steps
 from runbook.engine.restartable import Restartable
 from runbook.engine.restarting.turns import check_each_host
 from runbook.engine.results import ApplyResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.daemons import main_pid
 from runbook.site import HostParameters, Role, Site
@@ -159,7 +159,7 @@ class Daemon(ABC):
 
     # a user's own steps (`DaemonRules`)
 
-    def guarded(self, host: HostParameters, step: Step) -> Step:
+    def guarded(self, host: HostParameters, step: FactStep) -> FactStep:
         """Return a user's step wrapped in the guards; for a service, store in `_must_run` whether it must run.
 
         Raises ValueError unless the step is a package, a container or a service.
@@ -181,11 +181,11 @@ class Daemon(ABC):
         return self._must_run.get(host.name, any(self._must_run.values()))
 
     @abstractmethod
-    def guard_service(self, host: HostParameters, step: Service | CommandService) -> Step:
+    def guard_service(self, host: HostParameters, step: Service | CommandService) -> FactStep:
         """Return the user's `step` for the daemon's service, wrapped in the daemon's guards."""
 
     @abstractmethod
-    def guard_package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
+    def guard_package(self, host: HostParameters, step: FactStep, name: str, version: str | None) -> FactStep:
         """Return the user's `step` for a package of the daemon, wrapped in the daemon's guards."""
 
     def _refuse_other_package(

@@ -8,9 +8,8 @@ from dataclasses import dataclass, field, replace
 from runbook.engine.change import Change
 from runbook.engine.checks import Precondition
 from runbook.engine.gates.approval import UPGRADE
-from runbook.engine.probing import plan_alone, plan_step
 from runbook.engine.restartable import DaemonReading, Restartable, as_daemon
-from runbook.engine.step import ANYTHING, Step
+from runbook.engine.step import ANYTHING, FactStep, plan_alone
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
@@ -34,8 +33,8 @@ class JudgedStep(Restartable):
     refusal: message and hint if no change is allowed at all.
     """
 
-    step: Step
-    judge: Step
+    step: FactStep
+    judge: FactStep
     prelude: str = ""
     refusal: tuple[str, str] | None = None
     _judged: Change | None = field(default=None, init=False)  # belongs to the last plan
@@ -70,12 +69,9 @@ class JudgedStep(Restartable):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (*self.step.needed_facts, *self.judge.needed_facts)
 
-    def probe(self) -> str:
-        return self.step.probe()
-
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Return the change of `step` with the judge's gates; keep the judge's in `_judged`. Raises StepFailed."""
-        change = plan_step(self.step, host, pending)
+        change = self.step.plan_on(host, pending)
         self._judged = None
         if change is None or _is_harmless(change):
             return change
@@ -88,9 +84,11 @@ class JudgedStep(Restartable):
 
         judged = self._plan_with_judge(change, host, pending)
         self._judged = judged
-        if judged.chosen and judged.chosen != change.chosen:  # the step must install the version that was judged
-            change = plan_step(self.step.with_choice(judged.chosen), host, pending) or change
-        change = replace(change, irreversible=change.irreversible or judged.irreversible)
+        if (
+            judged.review.chosen and judged.review.chosen != change.review.chosen
+        ):  # the step must install the version that was judged
+            change = self.step.with_choice(judged.review.chosen).plan_on(host, pending) or change
+        change = change.as_irreversible(change.undo.irreversible or judged.undo.irreversible)
         return _copy_gates(judged, change)
 
     def _plan_with_judge(self, change: Change, host: HostFacts, pending: frozenset[str]) -> Change:
@@ -105,14 +103,14 @@ class JudgedStep(Restartable):
             )
         return judged
 
-    def plan_ahead_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+    def plan_ahead(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Plan before a watched file is written, so that a refusal comes first; None if no such write is pending."""
         # A setting that is left behind by a refusal would take effect at the daemon's next crash.
         if ANYTHING in pending or pending.isdisjoint(self.activates):
             return None
         try:
-            plan_step(self.step, host, pending)
-        except StepFailed:  # the pending change may remove the cause, such as a missing unit; if not, `plan` reports it
+            self.step.plan_on(host, pending)
+        except StepFailed:  # the pending change may remove the cause, such as a missing unit; if not, `plan_on` tells
             return None
         return self.plan_on(host, pending)
 
@@ -120,7 +118,7 @@ class JudgedStep(Restartable):
         of_daemon = self.judge.preconditions(host, self._judged) if self._judged else ()
         return (*self.step.preconditions(host, change), *of_daemon)
 
-    def with_choice(self, chosen: str) -> Step:
+    def with_choice(self, chosen: str) -> FactStep:
         return replace(self, step=self.step.with_choice(chosen), judge=self.judge.with_choice(chosen))
 
     def reviewed(self, change: Change) -> Sequence[str]:
@@ -154,7 +152,7 @@ class JudgedStep(Restartable):
                 "plan the daemon's chapter to see why it refuses this host",
             )
         details = {name.removeprefix(_OF_JUDGE): text for name, text in former.details.items() if _OF_JUDGE in name}
-        self._judged = replace(judge.plan_rollback(host, replace(former, details=details)), is_rollback=True)
+        self._judged = judge.plan_rollback(host, replace(former, details=details)).as_rollback()
         return _copy_gates(self._judged, self._daemon.plan_rollback(host, former))
 
     def files_at_restart(self, host: HostFacts) -> Sequence[str]:
@@ -194,10 +192,10 @@ def _copy_gates(judged: Change, change: Change) -> Change:
     return change.covering(*judged.covered_gates).listing(*judged.listings)
 
 
-def _is_installed(step: Step, host: HostFacts) -> bool:
+def _is_installed(step: FactStep, host: HostFacts) -> bool:
     """Return whether the host already has the package of a step, in any version."""
     return bool(host.existing(fact for fact in step.needed_facts if isinstance(fact, InstalledPackage)))
 
 
-def _is_service(step: Step) -> bool:
+def _is_service(step: FactStep) -> bool:
     return isinstance(step, Service | CommandService)

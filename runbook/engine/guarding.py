@@ -1,4 +1,4 @@
-"""Give the steps of one call the guards of the cluster's daemons that they concern (`Step.unguarded_roles`)."""
+"""Give the steps of one call the guards of the cluster's daemons that they concern (`FactStep.unguarded_roles`)."""
 
 from __future__ import annotations
 
@@ -10,8 +10,7 @@ from typing import Protocol, Self, cast
 
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome
-from runbook.engine.probing import unguarded_roles_of
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.files import PathStatus
 from runbook.hosts.facts.system import DaemonSupport, Platform, support_for
@@ -34,7 +33,7 @@ class DaemonRules(Protocol):
     patience: float
 
     def begin(self) -> None: ...
-    def guarded(self, host: HostParameters, step: Step) -> Step: ...
+    def guarded(self, host: HostParameters, step: FactStep) -> FactStep: ...
     def must_run(self, host: HostParameters) -> bool: ...
     def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]: ...
     def is_back(self, host: HostParameters) -> CheckOutcome: ...
@@ -96,11 +95,11 @@ class CallGuards:
         self._adding = threading.Lock()
         self.rules: dict[Role, DaemonRules] = {}
 
-    def guarded(self, host: HostParameters, step: Step, facts: HostFacts) -> Step:
+    def guarded(self, host: HostParameters, step: FactStep, facts: HostFacts) -> FactStep:
         """Return `step` wrapped in the guards of a daemon that it may disturb, whose rules are then added to `rules`.
         If `facts` show no such daemon on this host, return `step` itself.
         """
-        roles = unguarded_roles_of(step, self._site, facts)
+        roles = tuple(step.unguarded_roles(self._site, facts))
         role = next((role for role in roles if role in host.roles), None)
         if roles == ("mesos_master",) and self._site.having("mesos_master"):
             role = "mesos_master"  # on any host: an extra master can corrupt the replicated log

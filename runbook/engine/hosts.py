@@ -42,7 +42,7 @@ from runbook.engine.restarting.rollback import RollbackReport
 from runbook.engine.restarting.rolling import RollingChange
 from runbook.engine.restarting.turns import Turns
 from runbook.engine.results import BAD, ApplyResult, StepResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.engine.targets import READ_ONLY_HINT, Targets
 from runbook.engine.undo.undo_log import UndoLog
 from runbook.errors import RUN_AGAIN, ApplyFailed, CheckFailed, GateRefused, RunbookError, StepFailed
@@ -68,9 +68,9 @@ DEADLINE = 300.0
 UPLOAD_DEADLINE = 3600.0
 """The same for steps that load images or install packages, which print nothing while they work."""
 
-Steps = Sequence[Step] | Callable[[HostParameters], Sequence[Step]]
+Steps = Sequence[FactStep] | Callable[[HostParameters], Sequence[FactStep]]
 """The steps for every host, or a function that returns the steps of one host."""
-ReadBy = Callable[[HostParameters], Iterable[Step]]
+ReadBy = Callable[[HostParameters], Iterable[FactStep]]
 """A function that returns the steps of the daemons on a host that read some files."""
 
 
@@ -633,7 +633,7 @@ class Hosts:
         )
 
 
-def _resolve_steps(host: HostParameters, steps: Steps) -> Sequence[Step]:
+def _resolve_steps(host: HostParameters, steps: Steps) -> Sequence[FactStep]:
     """Return the steps of a host, calling `steps` if it is a function. Raises ValueError for equal labels."""
     own = steps(host) if callable(steps) else steps
     labels = Counter(step.label for step in own)

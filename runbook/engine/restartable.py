@@ -13,8 +13,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from runbook.engine.change import Change
-from runbook.engine.fact_step import FactStep
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.files import PathStatus
 
@@ -60,7 +59,7 @@ class Restartable(FactStep):
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         """Return the change that starts the daemon as the `former` one ran. Its files are restored before that.
 
-        The change goes to `preconditions` and `script` like any other, with `Change.is_rollback` set.
+        The change goes to `preconditions` and `script` like any other, with `ChangeUndo.is_rollback` set.
         """
 
     def drift_in(self, host: HostFacts, path: str) -> Mapping[str, bool]:
@@ -95,7 +94,7 @@ class Restartable(FactStep):
         return ()
 
     def discard_script(self, former: DaemonReading) -> str:
-        """Return sh text that removes what `Change.keeps_former` kept for a rollback, such as a container.
+        """Return sh text that removes what `ChangeUndo.keeps_former` kept for a rollback, such as a container.
 
         The default is an empty script.
         """
@@ -110,7 +109,7 @@ def drift_by_time(modified: float, *, is_costly: bool) -> dict[str, bool]:
     return {f"modified at {modified}": is_costly}
 
 
-def as_daemon(step: Step) -> Restartable | None:
+def as_daemon(step: FactStep) -> Restartable | None:
     """Return the step itself if it is a `Restartable` that keeps its daemon running; otherwise None."""
     if isinstance(step, Restartable) and step.keeps_running:
         return step

@@ -2,17 +2,18 @@
 
 A step changes nothing itself. The engine takes it through these stages:
 
-1. Read: fetch its `needed_facts`, and run its `probe`, a sh text that prints what no fact shows.
-2. Plan: `plan` returns a `Change`, or None if the host is as desired.
+1. Read: fetch its `needed_facts`. A *fact* is a question about the host, such as the status of a path.
+2. Plan: `plan_on` returns a `Change`, or None if the host is as desired.
 3. Approve: ask the operator at the *gates* of that change, and check its `preconditions`.
 4. Apply: run its `script`, then read and plan again to confirm that nothing differs.
 
 A *wave* is a group of steps on one host that are planned from one reading and applied in one SSH execution. `touches`,
-`reads` and `withholds` tell the engine how steps depend on each other. To write a step, begin with `fact_step.py`.
+`reads` and `withholds` tell the engine how steps depend on each other. `steps/permissions.py` is a short example.
 """
 
 from __future__ import annotations
 
+import inspect
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
@@ -29,19 +30,30 @@ if TYPE_CHECKING:
     from runbook.site import Role, Site
 
 ANYTHING = "*"
-"""The value in `Step.touches` for effects that cannot be foreseen, such as those of a package's scriptlets."""
+"""The value in `FactStep.touches` for effects that cannot be foreseen, such as those of a package's scriptlets."""
 
 
-NO_PROBE = ": it plans from facts\n"
-"""The probe of a step that needs none."""
+class FactStep(ABC):
+    """The desired state of one thing on a host. A subclass defines four members, and the others are optional:
 
+    - `label`: its subject in a few words.
+    - `needed_facts`: what the engine fetches for it, in one execution with the facts of the other steps.
+    - `plan_on`: the change from those facts to the desired state. It has no side effects.
+    - `script`: the sh text that makes the change.
 
-class Step(ABC):
-    """The desired state of one thing on a host: what the engine asks of every step.
-
-    Subclass `FactStep`, which plans from facts. Subclass this class itself if no fact shows the current state: its
-    `probe` prints that state, and `plan` gets the output.
+    After the script, the engine fetches the facts again. The step is `changed` only if `plan_on` then finds nothing
+    to do.
     """
+
+    def __init_subclass__(cls) -> None:
+        """Raise TypeError for a class that plans from text. The engine would silently ignore those methods."""
+        super().__init_subclass__()
+        for name in ("probe", "plan", "compare"):
+            if inspect.isfunction(getattr(cls, name, None)):
+                raise TypeError(
+                    f"the step {cls.__name__} defines `{name}`, which is no longer called: list a `Probe` in "
+                    "`needed_facts`, and read it in `plan_on` or `compare_on` (see CHANGELOG.md)"
+                )
 
     @property
     def touches(self) -> frozenset[str]:
@@ -55,7 +67,7 @@ class Step(ABC):
 
     @property
     def reads(self) -> frozenset[str]:
-        """The paths that determine the plan. If a pending change touches one, the step is probed again afterwards."""
+        """The paths that determine the plan. If a pending change touches one, the host is read again afterwards."""
         return frozenset()
 
     @property
@@ -73,16 +85,15 @@ class Step(ABC):
     def label(self) -> str:
         """The subject of the step in a few words, the same on every host."""
 
-    def probe(self) -> str:
-        """Return the sh text that prints what no fact shows of the current state. It changes nothing."""
-        return NO_PROBE
-
     @abstractmethod
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        """Return the change from `state`, the output of the probe, to the desired state; None if nothing differs.
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change from the current state of `host` to the desired state; None if nothing differs.
 
-        `pending` holds the paths that earlier steps of the same call will change. Raises StepFailed if the step must
-        not touch what is there, such as a directory in the place of a file.
+        `pending` holds the paths that earlier steps of the same call will change. A fact that is not among
+        `needed_facts` costs an execution of its own. After a change, it also shows the later changes of that wave.
+
+        Raises StepFailed if the step must not touch what is there. `host.value` raises FactUnknown, which is a
+        StepFailed, for a fact that could not be read.
         """
 
     @abstractmethod
@@ -94,7 +105,7 @@ class Step(ABC):
 
         By default, these are the paths in `touches`; none for a change with uploads.
         """
-        if change.uploads:
+        if change.payload.uploads:
             return ()
         return sorted(path for path in self.touches if path.startswith("/"))
 
@@ -105,24 +116,24 @@ class Step(ABC):
         """
         return ()
 
-    def unguarded_roles(self, site: Site, state: str) -> Sequence[Role]:
+    def unguarded_roles(self, site: Site, host: HostFacts) -> Sequence[Role]:
         """Return the roles whose daemon this step may start, stop or replace without having that daemon's guards.
 
-        `state` is as for `plan`. `Hosts` gives such a step the guards, gates and order of the daemon.
+        `Hosts` gives such a step the guards, gates and order of the daemon.
         """
         return ()
 
-    def plan_ahead(self, state: str, pending: frozenset[str]) -> Change | None:
+    def plan_ahead(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Return a change whose gates must be approved before earlier steps change the paths that this one `reads`.
 
-        The arguments are those of `plan`. By default there is no such change.
+        The arguments are those of `plan_on`. By default there is no such change.
         """
         return None
 
-    def with_choice(self, chosen: str) -> Step:
-        """Return a step that reuses what a reviewed plan resolved (`Change.chosen`), such as the newest version.
+    def with_choice(self, chosen: str) -> FactStep:
+        """Return a step that reuses what a reviewed plan resolved (`ChangeReview.chosen`), such as the newest version.
 
-        It must have the same probe. By default, return this step unchanged.
+        It must need the same facts. By default, return this step unchanged.
         """
         return self
 
@@ -141,27 +152,24 @@ class Step(ABC):
         return change.additions
 
 
-class StateStep(Step):
+class FactStateStep(FactStep):
     """A step that compares named values, such as the mode and the owner of a directory.
 
-    The change is derived from the values that differ: its diff, its actions (the names of the values) and by default
-    its summary.
+    A subclass defines `compare_on` in the place of `plan_on`. The change is derived from the values that differ: its
+    diff, its actions (their names) and by default its summary.
     """
 
     @abstractmethod
-    def compare(self, state: str, pending: frozenset[str]) -> Differences:
+    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
         """Return the current and the desired value of everything that is compared, by name.
 
         An example is `{"mode": ("700", "755"), "owner": ("root", "root")}`. ABSENT is the value of something that does
-        not exist, or should not. The arguments are those of `plan`.
+        not exist, or should not. The arguments are those of `plan_on`.
         """
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        """Return the change that removes the differences which `compare` finds; None if there are none."""
-        return self._plan_differences(self.compare(state, pending))
-
-    def _plan_differences(self, compared: Differences) -> Change | None:
-        """Return the change for those of the compared values that differ; None if all agree."""
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Return the change that removes the differences which `compare_on` finds; None if there are none."""
+        compared = self.compare_on(host, pending)
         differences = {name: (current, desired) for name, (current, desired) in compared.items() if current != desired}
         return self.change(differences) if differences else None
 
@@ -173,6 +181,12 @@ class StateStep(Step):
         """Return what the change does, in a few words."""
         is_new = all(current == ABSENT for current, _ in differences.values())
         return "create" if is_new else f"set {', '.join(differences)}"
+
+
+def plan_alone(step: FactStep, host: HostFacts, pending: frozenset[str] = frozenset()) -> Change | None:
+    """Fetch the facts of a step together, and return its change, without the engine."""
+    host.load(step.needed_facts)
+    return step.plan_on(host, pending)
 
 
 def check_name(name: str, what: str) -> None:

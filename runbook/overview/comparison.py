@@ -15,7 +15,7 @@ from runbook.cluster.daemon import DAEMON_ROLES, daemon_of
 from runbook.engine.hosts import Hosts, Steps
 from runbook.engine.modes import Mode
 from runbook.engine.results import ApplyResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import RunbookError
 from runbook.services.common.daemon.addresses import CONNECTION_ROLES, connection_file
 from runbook.services.mysql import steps as mysql
@@ -65,7 +65,7 @@ def compared_sections(site: Site, hosts: Hosts, skipped: Mapping[Role, Collectio
     def on(role: Role, steps: Steps) -> Callable[[], ApplyResult]:
         return lambda: having(role).apply(steps)
 
-    def build_trust_steps(host: HostParameters) -> Sequence[Step]:
+    def build_trust_steps(host: HostParameters) -> Sequence[FactStep]:
         """Return the steps that make Docker trust an insecure registry; none for TLS, or if adopted without trust."""
         current = trusts()[host.name]
         is_set_up = trust.judge(site, current)[0] if is_insecure else bool(current.ca)

@@ -260,7 +260,7 @@ class _Attempt(Generic[Client, State]):
         result = replace(result, machines=machines, executions=executions, blamed=blamed, routine=routine)
         if self._mode is Mode.PLAN and self._change:
             result = replace(
-                result, files=_build_version_marks(self._step, self._change), lacks_room=self._change.lacks_room
+                result, files=_build_version_marks(self._step, self._change), lacks_room=self._change.review.lacks_room
             )
         return ApplyResult(self._step.label, self._mode, (result.record(),))
 
@@ -288,7 +288,7 @@ def _describe_change(step: ApiStep[Client, State], change: Change) -> ProposedCh
 
 
 def _build_version_marks(step: ApiStep[Client, State], change: Change) -> FileMarks:
-    return {f"{VERSION}{subject}": [change.version] for subject in step.touches if change.version}
+    return {f"{VERSION}{subject}": [change.review.version] for subject in step.touches if change.review.version}
 
 
 def _clear_change(

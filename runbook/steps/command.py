@@ -6,13 +6,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from runbook.engine.change import Change
-from runbook.engine.step import ANYTHING, Step
+from runbook.engine.step import ANYTHING, FactStep
 from runbook.hosts.executions.execution import marked
+from runbook.hosts.facts.fact import Probe
+from runbook.hosts.facts.host import HostFacts
 from runbook.secrets import mask
 
 
 @dataclass(frozen=True)
-class Command(Step):
+class Command(FactStep):
     """A command that runs only if `probe_script` fails, and after which `probe_script` must succeed (exit with 0).
 
     The probe runs again right before the command, because another script may have changed the host in between. The
@@ -33,16 +35,21 @@ class Command(Step):
     def label(self) -> str:
         return self.name
 
-    def probe(self) -> str:
-        """Return the sh text that runs `probe_script`, and prints `holds=STATUS` and then its output."""
+    @property
+    def needed_facts(self) -> Sequence[Probe]:
+        return (self._probe,)
+
+    @property
+    def _probe(self) -> Probe:
+        """The probe that runs `probe_script`, and prints `holds=STATUS` and then its output."""
         # In a function, because old shells can misparse what is inside `$( )` (see shell.py).
-        return (
+        return Probe(
             f'asked() {{ (\n{self.probe_script}\n) 2>&1; }}\nout=$(asked); echo "holds=$?"; printf \'%s\\n\' "$out"\n'
         )
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Return the change `run`, with the probe's masked output as the current state; None if the probe succeeded."""
-        first, _, output = state.partition("\n")
+        first, _, output = host.need(self._probe).partition("\n")
         if first == "holds=0":
             return None
         current = "".join(f"-{line}\n" for line in mask(output).splitlines())

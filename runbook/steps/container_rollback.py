@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangePayload
 from runbook.engine.restartable import DaemonReading
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.ssh.shell import quote
@@ -33,4 +33,4 @@ def return_of(former: DaemonReading, name: str) -> Change:
         former_name=quote(former.details["name"]),
         policy=quote(former.details["restart"]),
     )
-    return Change("start the former container", observed=former.instance, content=script.encode())
+    return Change("start the former container", payload=ChangePayload(observed=former.instance, shell=script))

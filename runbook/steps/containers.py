@@ -20,7 +20,7 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from typing import Any, ClassVar
 
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangePayload, ChangeUndo
 from runbook.engine.diff import ABSENT, before_after, compare_values
 from runbook.engine.restartable import DaemonReading, Restartable
 from runbook.errors import StepFailed
@@ -167,7 +167,7 @@ class Container(Restartable):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (DockerInfo(), InspectedContainer(self.name), InspectedImage(self.image))
 
-    def unguarded_roles_on(self, site: Site, host: HostFacts) -> Sequence[Role]:
+    def unguarded_roles(self, site: Site, host: HostFacts) -> Sequence[Role]:
         """Return the roles whose daemon runs in a container that has this name, or publishes one of these ports."""
 
         def is_meant(container: ContainerDetails) -> bool:
@@ -219,12 +219,13 @@ class Container(Restartable):
         return Change(
             f"replace{where}{when}",
             before_after(differences),
-            observed=inspected["Id"],
             actions=(*takeover_actions, "replace"),
             gate=self.gate,
             consequence=consequence,
-            content=self._build_replacement_function(inspected, kept, host).encode(),
-            keeps_former=True,
+            payload=ChangePayload(
+                observed=inspected["Id"], shell=self._build_replacement_function(inspected, kept, host)
+            ),
+            undo=ChangeUndo(keeps_former=True),
         )
 
     def reviewed(self, change: Change) -> Sequence[str]:
@@ -307,7 +308,9 @@ class Container(Restartable):
             return None
         words = {"update": "set the restart policy", "rename": f"take over{where}"}
         summary = ", ".join(words.get(action, action) for action in actions if action != "clear")
-        return Change(summary, before_after(differences), observed=inspected["Id"], actions=tuple(actions))
+        return Change(
+            summary, before_after(differences), actions=tuple(actions), payload=ChangePayload(observed=inspected["Id"])
+        )
 
     def _inspect_named_container(self, host: HostFacts) -> Mapping[str, Any] | None:
         container = named_container(host, self.name)
@@ -444,9 +447,9 @@ class Container(Restartable):
 
     def script(self, change: Change) -> str:
         """Return the sh text that makes the change or its rollback, and fails unless the container stays up."""
-        if change.is_rollback:
-            functions = steady() + _UP.format(name=quote(change.observed), tries=START_TRIES, loops=LOOPS)
-            return f"{functions}\n{(change.content or b'').decode()}up || {{ report; exit 1; }}\n"
+        if change.undo.is_rollback:
+            functions = steady() + _UP.format(name=quote(change.payload.observed), tries=START_TRIES, loops=LOOPS)
+            return f"{functions}\n{change.payload.shell}up || {{ report; exit 1; }}\n"
         if not change.actions:
             return NO_DOCKER
         name, actions = quote(self.name), change.actions
@@ -456,12 +459,12 @@ class Container(Restartable):
                 [*lines, self._build_image_check(), self._build_run_script(change), "up || { report; exit 1; }", ""]
             )
         compare = _COMPARE_HOLDER if "rename" in actions else _COMPARE
-        lines.append(compare.format(name=name, observed=quote(change.observed)))
+        lines.append(compare.format(name=name, observed=quote(change.payload.observed)))
         if "clear" in actions:  # it never ran, so it contains nothing
             lines.append(f"docker rm {name} >/dev/null")
         if actions[-1] == "replace":
             stop = _REPLACE.format(name=name, old=quote(self._set_aside), policy=quote(_POLICY), main=MAIN)
-            end = "up || { report; exit 1; }\n" if change.is_revocable else _DONE_OR_BACK
+            end = "up || { report; exit 1; }\n" if change.undo.is_revocable else _DONE_OR_BACK
             return "\n".join([*lines, self._build_image_check(), stop, self._build_run_script(change, "back"), end])
         commands = {
             "rename": f'docker rename "$id" {name}',
@@ -486,7 +489,7 @@ class Container(Restartable):
         Creation and start are separate commands, unlike in `docker run -d`, so that a container that cannot be started
         can be removed by its id.
         """
-        create = change.content.decode() if change.content else self._build_create_function((), {})
+        create = change.payload.shell or self._build_create_function((), {})
         return f"{create}\n{_START.format(otherwise=otherwise)}"
 
     def _build_create_function(self, options: Collection[str], inherited: Mapping[str, str]) -> str:
@@ -521,7 +524,7 @@ class ServiceContainer(Container):
     managed: frozenset[str] = field(default=frozenset(), kw_only=True, repr=False)
     implied: frozenset[str] = field(default=frozenset(), kw_only=True, repr=False)
 
-    def unguarded_roles_on(self, site: Site, host: HostFacts) -> Sequence[Role]:
+    def unguarded_roles(self, site: Site, host: HostFacts) -> Sequence[Role]:
         return ()  # its chapter has the guards
 
     def foreign(self, inspected: Mapping[str, Any], host: HostFacts) -> list[str]:

@@ -2,14 +2,11 @@
 
 from __future__ import annotations
 
-import posixpath
 import re
 from collections.abc import Callable
-from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import partial
 
-from runbook.engine.step import Step
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.contained import STARTS_CONTAINER, contained_processes
 from runbook.hosts.facts.containers import ContainerDetails
@@ -20,24 +17,6 @@ from runbook.site import Role, Site
 from runbook.site.roles import CLUSTER_ROLES, ROLES
 
 _JAVA_DAEMON = re.compile(r"[a-z.]*(QuorumPeer|marathon\.)Main|/[^:]*/(bin/marathon|marathon-assembly[^/:]*)")
-
-
-@dataclass(frozen=True)
-class DaemonStep(Step):
-    """A step that may concern one of the cluster's daemons.
-
-    has_guards: the step brings the daemon's preconditions and gates itself, and its caller keeps the order of hosts.
-    Otherwise `Hosts` adds them.
-    """
-
-    has_guards: bool = field(default=False, kw_only=True, compare=False, repr=False)
-
-    def with_directories(self, pending: frozenset[str]) -> frozenset[str]:
-        """Return the `pending` paths and their directories, whose times change with their entries.
-
-        A daemon's own chapter knows which of its changes need a restart, and names their directories itself.
-        """
-        return pending if self.has_guards else pending.union(map(posixpath.dirname, pending))
 
 
 def roles_of_names(*names: str) -> tuple[Role, ...]:

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from runbook._util.hashing import sha256
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangePayload, ChangeUndo
 from runbook.engine.diff import (
     Differences,
     before_after,
@@ -29,8 +29,7 @@ from runbook.engine.diff import (
     masked_lines,
     unified_diff,
 )
-from runbook.engine.fact_step import FactStateStep, FactStep
-from runbook.engine.step import check_name, check_path
+from runbook.engine.step import FactStateStep, FactStep, check_name, check_path
 from runbook.errors import StepFailed
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import HostFacts
@@ -125,7 +124,7 @@ def _choose_attributes(host: HostFacts, step: File | Directory, present: HostFil
 
 def _format_mode_and_owner(step: File | Directory, change: Change) -> tuple[str, str]:
     """Return the arguments of chmod and chown, such as `0644` and `root:root`. They are not quoted."""
-    attributes = change.attributes or _normalize_attributes(step.mode, step.owner, step.group)
+    attributes = change.payload.attributes or _normalize_attributes(step.mode, step.owner, step.group)
     return attributes["mode"].zfill(4), f"{attributes['owner']}:{attributes['group']}"
 
 
@@ -204,7 +203,9 @@ class _FileStep(FactStep):
             differences["SELinux label"] = labels
         if not differences:
             return None
-        return Change(f"set {', '.join(differences)}", before_after(differences), observed=digest)
+        return Change(
+            f"set {', '.join(differences)}", before_after(differences), payload=ChangePayload(observed=digest)
+        )
 
     def _build_write_script(self, change: Change, mode: str, owner: str, *, keep: bool = True) -> str:
         """Return the sh text that replaces the file atomically. It fails if the file was changed since the plan.
@@ -212,7 +213,7 @@ class _FileStep(FactStep):
         `mode` and `owner` (user:group) are already quoted for sh. With `keep`, the script first copies the previous
         content to the record's backup on the host.
         """
-        content = change.content or b""
+        content = change.payload.content or b""
         return _WRITE_FILE.format(
             main=MAIN,
             fsync=FSYNC,
@@ -223,7 +224,7 @@ class _FileStep(FactStep):
             desired=sha256(content),
             owner=owner,
             mode=mode,
-            compare=_COMPARE.format(observed=quote(change.observed)),
+            compare=_COMPARE.format(observed=quote(change.payload.observed)),
             backup=_BACKUP.format(state=state_path(), fsync=FSYNC) if keep else "",
         )
 
@@ -275,7 +276,11 @@ class File(_FileStep):
         change = self._plan_content(host, present, desired)
         if change is None:
             return None
-        return replace(change, attributes=desired, hides_content=self.secret)
+        return replace(
+            change,
+            payload=replace(change.payload, attributes=desired),
+            undo=replace(change.undo, hides_content=self.secret),
+        )
 
     def _plan_content(self, host: HostFacts, present: HostFile | None, desired: Mapping[str, str]) -> Change | None:
         """Return the change that creates the file, replaces its content, or sets its attributes; None if all agree.
@@ -283,7 +288,9 @@ class File(_FileStep):
         `desired` holds the mode, owner and group.
         """
         if present is None:
-            return Change("create", self._format_diff(None, ""), observed="absent", content=self._bytes)
+            return Change(
+                "create", self._format_diff(None, ""), payload=ChangePayload(observed="absent", content=self._bytes)
+            )
         attributes = compare_values(_extract_attributes(present, desired), desired)
         digest = host.need(FileDigest(self.path)) if present.content is None else sha256(present.content)
         irreversible = f"{self.path} is secret, so no copy of it is kept" if self.secret else ""
@@ -291,9 +298,14 @@ class File(_FileStep):
             change = self._plan_attributes(host, digest, attributes)
             if change is None:
                 return None
-            return replace(change, irreversible=irreversible)
+            return change.as_irreversible(irreversible)
         diff = self._format_diff(present, digest) + before_after(attributes)
-        return Change("replace content", diff, observed=digest, content=self._bytes, irreversible=irreversible)
+        return Change(
+            "replace content",
+            diff,
+            payload=ChangePayload(observed=digest, content=self._bytes),
+            undo=ChangeUndo(irreversible=irreversible),
+        )
 
     def reviewed(self, change: Change) -> Sequence[str]:
         """Return what a reviewed plan must have had too: content and attributes, or for a secret file only the diff."""
@@ -319,12 +331,12 @@ class File(_FileStep):
     def script(self, change: Change) -> str:
         """Return the sh text that writes the file, or only sets its owner, mode and SELinux label."""
         mode, owner = map(quote, _format_mode_and_owner(self, change))
-        if change.content is not None:
+        if change.payload.content is not None:
             return self._build_write_script(change, mode, owner, keep=not self.secret)
         return "\n".join(
             [
                 f"set -e\np={quote(self.path)}",
-                _COMPARE.format(observed=quote(change.observed)),
+                _COMPARE.format(observed=quote(change.payload.observed)),
                 f'{MAIN}chown {owner} "$p"\n{MAIN}chmod {mode} "$p"',
                 _RELABEL,
             ]
@@ -355,10 +367,16 @@ class EditedFile(_FileStep):
         if present is None:
             if not after:
                 return None
-            return Change("create", unified_diff(self.path, None, after), observed="absent", content=after)
+            return Change(
+                "create", unified_diff(self.path, None, after), payload=ChangePayload(observed="absent", content=after)
+            )
         if after == before:
             return self._plan_attributes(host, sha256(before), {})
-        return Change("edit", unified_diff(self.path, before, after), observed=sha256(before), content=after)
+        return Change(
+            "edit",
+            unified_diff(self.path, before, after),
+            payload=ChangePayload(observed=sha256(before), content=after),
+        )
 
     @abstractmethod
     def _edited(self, before: bytes) -> bytes:
@@ -366,9 +384,9 @@ class EditedFile(_FileStep):
 
     def script(self, change: Change) -> str:
         """Return the sh text that writes the edited content, or only restores the SELinux label."""
-        if change.content is None:
+        if change.payload.content is None:
             return f"set -e\np={quote(self.path)}\n{_RELABEL}"
-        if change.observed == "absent":
+        if change.payload.observed == "absent":
             return self._build_write_script(change, "0644", "root:root")
         keep = f"set -e\nmode=$(stat -c %a {quote(self.path)}); owner=$(stat -c %u:%g {quote(self.path)})\n"
         return keep + self._build_write_script(change, '"$mode"', '"$owner"')
@@ -510,7 +528,7 @@ class Directory(FactStateStep):
         if change is None:
             return None
         present = host.value(PathStatus(self.path))
-        return replace(change, attributes=_choose_attributes(host, self, present))
+        return replace(change, payload=replace(change.payload, attributes=_choose_attributes(host, self, present)))
 
     def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
         """Return the current and the desired mode, owner and group. Raises StepFailed if it is not a directory."""

@@ -19,14 +19,13 @@ from pathlib import Path
 
 from runbook._util.hashing import file_sha256, sha256
 from runbook._util.paths import cached_until_modified
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangePayload, ChangeReview
 from runbook.engine.checks import CheckOutcome, check
 from runbook.engine.diff import before_after
-from runbook.engine.fact_step import FactStep
 from runbook.engine.hosts import UPLOAD_DEADLINE, Hosts, Steps
 from runbook.engine.modes import Mode, Status
 from runbook.engine.results import ApplyResult, StepResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.facts import Found, HostFacts, Missing, Unknown
 from runbook.hosts.facts.docker import DockerInfo, docker_daemon
@@ -52,7 +51,7 @@ def once_docker_answers(action: str, host: HostFacts, diff: str) -> Change | Non
         case Missing():
             return Change(f"{action}, once Docker answers (it is not installed)", diff)
         case Unknown(cause) if docker_daemon(host) is None:
-            return Change(f"{action}, once Docker answers ({cause})", diff, uncertain=True)
+            return Change(f"{action}, once Docker answers ({cause})", diff, review=ChangeReview(uncertain=True))
     host.need(DockerInfo())
     return None
 
@@ -228,7 +227,7 @@ class Image(FactStep):
         if others := images.keys() - {familiar(self.tag)}:
             summary += f"; it also contains {', '.join(sorted(others))}"
         diff = before_after({self.tag: (current or "no such image", desired)})
-        return Change(summary, diff, actions=("load",), uploads=uploads)
+        return Change(summary, diff, actions=("load",), payload=ChangePayload(uploads=uploads))
 
     def _list_replaced_tags(self, host: HostFacts, images: Mapping[str, str], current: str) -> list[str]:
         """Return the tags that the load takes away from other images of the host."""
@@ -275,7 +274,7 @@ def apply_images(hosts: Hosts, steps: Steps, roles: Collection[Role] = (), name:
     The same holds in every mode for images with `UNKNOWN_SHA256`, if the hosts have all of them.
     """
 
-    def list_host_steps(host: HostParameters) -> list[Step]:
+    def list_host_steps(host: HostParameters) -> list[FactStep]:
         declared = steps(host) if callable(steps) else steps
         return [
             replace(step, without_archive=True) if isinstance(step, Image) and not step.has_archive else step
@@ -301,7 +300,7 @@ def apply_images(hosts: Hosts, steps: Steps, roles: Collection[Role] = (), name:
     return hosts.apply(list_host_steps, name=name, deadline=UPLOAD_DEADLINE)
 
 
-def _are_inherited(hosts: Hosts, steps: Callable[[HostParameters], list[Step]]) -> bool:
+def _are_inherited(hosts: Hosts, steps: Callable[[HostParameters], list[FactStep]]) -> bool:
     """Return whether archives are missing only for images that never had one, and that their hosts have already."""
     needed: dict[Image, list[str]] = {}
     for host in hosts:

@@ -62,7 +62,7 @@ class JsonMembers(EditedFile):
     def script(self, change: Change) -> str:
         """Return the sh text that writes the file. For a new file, it first creates the directory."""
         script = super().script(change)
-        if change.observed == "absent":
+        if change.payload.observed == "absent":
             return f"mkdir -p {quote(self.path.rpartition('/')[0])} || exit 1\n{script}"
         return script
 

@@ -15,7 +15,7 @@ from dataclasses import dataclass
 
 from runbook.engine.change import Change
 from runbook.engine.diff import ABSENT, Differences
-from runbook.engine.fact_step import FactStateStep
+from runbook.engine.step import FactStateStep
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.docker import is_switched_on
 from runbook.hosts.facts.fact import AnyFact

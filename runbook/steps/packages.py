@@ -8,10 +8,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar
 
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangePayload
 from runbook.engine.diff import Differences, before_after
-from runbook.engine.fact_step import FactStateStep, FactStep
-from runbook.engine.step import ANYTHING, check_name
+from runbook.engine.step import ANYTHING, FactStateStep, FactStep, check_name
 from runbook.errors import StepFailed
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import HostFacts
@@ -21,7 +20,7 @@ from runbook.hosts.facts.packages import InstalledPackage
 from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.state_directory import Upload, artifact_path
 from runbook.steps import yum
-from runbook.steps.daemons import DaemonStep, roles_of_package
+from runbook.steps.daemons import roles_of_package
 from runbook.steps.installing import installed_as, instead_of_installing
 from runbook.steps.saved import install_script, to_install, with_files
 
@@ -33,7 +32,7 @@ _NONE = "not installed"
 
 
 @dataclass(frozen=True)
-class Package(FactStateStep, DaemonStep):
+class Package(FactStateStep):
     """A package from the yum repositories of the host, in any version or in exactly `version` (`version-release`).
 
     Without `version`, a host that lacks the package gets the newest that the plan found. No package that obsoletes it
@@ -50,6 +49,7 @@ class Package(FactStateStep, DaemonStep):
 
     units: ClassVar[tuple[str, ...]] = ()
     """Its daemons. If one runs without the package, nothing is installed."""
+    has_guards: bool = field(default=False, kw_only=True, compare=False, repr=False)
 
     def __post_init__(self) -> None:
         for word in (self.name, self.version or "any"):
@@ -67,7 +67,7 @@ class Package(FactStateStep, DaemonStep):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (InstalledPackage(self.name),)
 
-    def unguarded_roles_on(self, site: Site, host: HostFacts) -> Sequence[Role]:
+    def unguarded_roles(self, site: Site, host: HostFacts) -> Sequence[Role]:
         return () if self.has_guards else roles_of_package(site, self.name)
 
     def with_choice(self, chosen: str) -> Package:
@@ -121,7 +121,12 @@ class Package(FactStateStep, DaemonStep):
         if not version:
             return change
         diff = before_after({self.name: (_NONE, version)})
-        return replace(change, summary=f"{change.summary} {version}, {remark}", diff=diff, chosen=version)
+        return replace(
+            change,
+            summary=f"{change.summary} {version}, {remark}",
+            diff=diff,
+            review=replace(change.review, chosen=version),
+        )
 
     def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
         installed = installed_as(host, self.name, self.version)
@@ -135,13 +140,13 @@ class Package(FactStateStep, DaemonStep):
         """Return the sh text that installs the saved files with rpm, or else the exact or newest version with yum."""
         if self.software:
             return install_script(change)
-        if version := self.version or change.chosen:
+        if version := self.version or change.review.chosen:
             return yum.install_exactly(self.name, version)
         return yum.install_any(self.name)
 
 
 @dataclass(frozen=True)
-class Rpm(FactStep, DaemonStep):
+class Rpm(FactStep):
     """A package from a local RPM file, for hosts without a repository (4.1): uploaded and installed by `rpm`.
 
     `version` is `version-release`, as `rpm -q` prints it. `sha256` is the hash of `file`.
@@ -154,6 +159,7 @@ class Rpm(FactStep, DaemonStep):
 
     units: ClassVar[tuple[str, ...]] = ()
     """As for `Package`."""
+    has_guards: bool = field(default=False, kw_only=True, compare=False, repr=False)
 
     def __post_init__(self) -> None:
         for word in (self.package, self.version):
@@ -177,7 +183,7 @@ class Rpm(FactStep, DaemonStep):
     def needed_facts(self) -> Sequence[AnyFact]:
         return (InstalledPackage(self.package),)
 
-    def unguarded_roles_on(self, site: Site, host: HostFacts) -> Sequence[Role]:
+    def unguarded_roles(self, site: Site, host: HostFacts) -> Sequence[Role]:
         return () if self.has_guards else roles_of_package(site, self.package)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
@@ -191,7 +197,9 @@ class Rpm(FactStep, DaemonStep):
         uploads = () if is_staged else (Upload(self.file, self.sha256, self._remote),)
         summary = f"{'upload and ' if uploads else ''}install {self.file.name}"
         diff = before_after({self.package: (installed or _NONE, self.version)})
-        return Change(summary, diff, actions=("replace" if installed else "install",), uploads=uploads)
+        return Change(
+            summary, diff, actions=("replace" if installed else "install",), payload=ChangePayload(uploads=uploads)
+        )
 
     def script(self, change: Change) -> str:
         return f"{MAIN}rpm {self._options(change)} {quote(self._remote)}\n"

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 
 from runbook.engine.change import Change
 from runbook.engine.diff import before_after
-from runbook.engine.fact_step import FactStep
 from runbook.engine.step import check_path
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
@@ -16,7 +15,7 @@ from runbook.steps.units import ReportOnlyStep
 
 
 @dataclass(frozen=True)
-class ClosedToOthers(FactStep, ReportOnlyStep):
+class ClosedToOthers(ReportOnlyStep):
     """Reports data directories and sockets that every user may write to. Absent paths are ignored.
 
     Unlike `SafePaths` it changes nothing: a container or a client that runs as another user may depend on the mode.

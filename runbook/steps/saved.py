@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING
 
 from runbook._util.wording import first
 from runbook.engine.change import Change
-from runbook.engine.fact_step import FactStep
-from runbook.engine.step import ANYTHING, Step
+from runbook.engine.step import ANYTHING, FactStep
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
@@ -75,13 +74,13 @@ def with_files(change: Change, software: Software, packages: Sequence[SavedPacka
         for saved in packages
     )
     lines = (f"+{software.path(saved)}{' (rebuilt)' if saved.rebuilt else ''}\n" for saved in packages)
-    return replace(change, diff=change.diff + "".join(lines), uploads=uploads)
+    return replace(change, diff=change.diff + "".join(lines), payload=replace(change.payload, uploads=uploads))
 
 
 def install_script(change: Change) -> str:
     """Return the sh text that installs the uploads of a change. The files stay, for the next backup to find."""
-    command = f"rpm -Uvh --oldpackage {' '.join(quote(upload.remote) for upload in change.uploads)}"
-    directories = {path for upload in change.uploads for path in _list_ghost_directories(upload.local)}
+    command = f"rpm -Uvh --oldpackage {' '.join(quote(upload.remote) for upload in change.payload.uploads)}"
+    directories = {path for upload in change.payload.uploads for path in _list_ghost_directories(upload.local)}
     if directories:
         command += f" && (umask 022; mkdir -p {' '.join(map(quote, sorted(directories)))})"
     return f"{MAIN}{command}\n"
@@ -131,7 +130,7 @@ class Dependencies(FactStep):
         return install_script(change)
 
 
-def java(site: Site) -> tuple[Step, ...]:
+def java(site: Site) -> tuple[FactStep, ...]:
     """Return the step that installs the saved Java on a host without any; none if no Java is saved."""
     software = site.saved_software
     return (
@@ -139,7 +138,7 @@ def java(site: Site) -> tuple[Step, ...]:
     )
 
 
-def dependencies(site: Site, name: str, version: str) -> tuple[Step, ...]:
+def dependencies(site: Site, name: str, version: str) -> tuple[FactStep, ...]:
     """Return the step that installs the saved dependencies of a package; none if it has none."""
     software = site.saved_software
     if software and (package := software.package(name, version)) and package.needs:

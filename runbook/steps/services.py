@@ -12,21 +12,21 @@ calls `plan_rollback`. A *gate* is an approval that a change needs; a *guard* re
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import ClassVar, Self
 
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangePayload, ChangeReview
 from runbook.engine.checks import Precondition
 from runbook.engine.diff import Differences, before_after
-from runbook.engine.fact_step import FactStateStep
 from runbook.engine.gates.request import GateRequest
 from runbook.engine.gates.tasks import TaskListing
 from runbook.engine.probes import HOST_PROCESSES
 from runbook.engine.restartable import DaemonReading, Restartable, drift_by_time
-from runbook.engine.step import check_name, check_path
+from runbook.engine.step import FactStateStep, check_name, check_path
 from runbook.errors import StepFailed
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import HostFacts
@@ -38,7 +38,7 @@ from runbook.hosts.facts.system import Clock, Platform, SupportLevel, support_fo
 from runbook.hosts.facts.units import NO_UNIT, Enablement, Unit, UnitState
 from runbook.hosts.ssh.shell import quote
 from runbook.site import Role, Site
-from runbook.steps.daemons import DaemonStep, roles_of_names, roles_of_unit
+from runbook.steps.daemons import roles_of_names, roles_of_unit
 
 STEADY = 2.0
 """Seconds that a service must stay up to count as started: with a wrong flag it exits within one second."""
@@ -117,18 +117,14 @@ def starts(change: Change) -> bool:
 
 def interrupts(change: Change) -> bool:
     """Return whether the change of a service ends a process."""
-    return "stop" in change.actions or ("restart" in change.actions and not change.after_crash)
-
-
-def pending_paths(change: Change) -> frozenset[str]:
-    """Return the paths that earlier steps will have changed when the change of a guarded service is made."""
-    return frozenset(change.observed.splitlines())
+    return "stop" in change.actions or ("restart" in change.actions and not change.review.after_crash)
 
 
 @dataclass(frozen=True)
-class _ServiceBase(FactStateStep, DaemonStep, Restartable):
+class _ServiceBase(FactStateStep, Restartable):
     """What `Service` and `CommandService` share: preconditions from `guard`, and drift judged by file times."""
 
+    has_guards: bool = field(default=False, kw_only=True, compare=False, repr=False)
     guard: Guard | None = field(default=None, kw_only=True, compare=False, repr=False)
     irreversible: str = field(default="", kw_only=True, repr=False)
 
@@ -141,10 +137,17 @@ class _ServiceBase(FactStateStep, DaemonStep, Restartable):
         if change is None:
             return None
         if self.irreversible:
-            change = replace(change, irreversible=self.irreversible)
-        if self.guard:  # it reads these with `pending_paths`
-            change = replace(change, observed="\n".join(sorted(pending)))
+            change = change.as_irreversible(self.irreversible)
+        if self.guard:
+            change = replace(change, payload=replace(change.payload, pending=pending))
         return change
+
+    def with_directories(self, pending: frozenset[str]) -> frozenset[str]:
+        """Return the `pending` paths and their directories, whose times change with their entries.
+
+        A daemon's own chapter knows which of its changes need a restart, and names their directories itself.
+        """
+        return pending if self.has_guards else pending.union(map(posixpath.dirname, pending))
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         """Return the claims that must hold just before the change: those of `guard`, if there is one."""
@@ -252,7 +255,7 @@ class Service(_ServiceBase):
         process = self.process_on(host)
         return started_at(host, process) if process else None
 
-    def unguarded_roles_on(self, site: Site, host: HostFacts) -> Sequence[Role]:
+    def unguarded_roles(self, site: Site, host: HostFacts) -> Sequence[Role]:
         """Return the roles of the cluster whose daemon this unit runs; none if the step brings its own guards."""
         return () if self.has_guards else roles_of_unit(host, self.name)
 
@@ -322,7 +325,11 @@ class Service(_ServiceBase):
         if after_crash:
             summary = summary.replace("restart", "start")
         change = Change(
-            summary, before_after(differences), actions=tuple(actions), listings=self.listings, after_crash=after_crash
+            summary,
+            before_after(differences),
+            actions=tuple(actions),
+            listings=self.listings,
+            review=ChangeReview(after_crash=after_crash),
         )
         needs_gate = self.gates_start if is_start else interrupts(change)
         if needs_gate:
@@ -406,7 +413,7 @@ class Service(_ServiceBase):
         It has the gate only if the consequence is no longer the one that was approved for the failed restart.
         """
         runs = bool(self.read_daemon(host).instance)
-        change = Change("restart" if runs else "start", actions=("restart",), after_crash=not runs)
+        change = Change("restart" if runs else "start", actions=("restart",), review=ChangeReview(after_crash=not runs))
         needs_gate = runs or self.gates_start
         is_approved = self._gate_request.plan == former.details.get("approved")
         if self.gate and needs_gate and not is_approved:
@@ -554,7 +561,7 @@ class CommandService(_ServiceBase):
     def label(self) -> str:
         return f"service {self.name}"
 
-    def unguarded_roles_on(self, site: Site, host: HostFacts) -> Sequence[Role]:
+    def unguarded_roles(self, site: Site, host: HostFacts) -> Sequence[Role]:
         """Return the cluster's roles whose daemon this step names without having its guards. The engine adds those."""
         return () if self.has_guards else roles_of_names(self.name, self.process)
 
@@ -623,10 +630,10 @@ class CommandService(_ServiceBase):
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         """Return the start or restart that runs the daemon as the `former` one ran, such as under the same user."""
         # The script would take these variables from the running process, so pass it those of the former one.
-        variables = "".join(f"{name}={quote(value)}\n" for name, value in former.details.items()).encode()
+        variables = "".join(f"{name}={quote(value)}\n" for name, value in former.details.items())
         if self.read_daemon(host).instance:
-            return Change("restart", content=variables, actions=("stop", "start"))
-        return Change("start", content=variables, actions=("start",))
+            return Change("restart", actions=("stop", "start"), payload=ChangePayload(shell=variables))
+        return Change("start", actions=("start",), payload=ChangePayload(shell=variables))
 
     def script(self, change: Change) -> str:
         """Return the sh text that stops and starts the daemon as `change.actions` say, and waits for each result."""
@@ -655,8 +662,7 @@ class CommandService(_ServiceBase):
         """
         if not starts(change):
             return ""
-        former_variables = change.content or b""  # see `plan_rollback`
-        choice = former_variables.decode() if change.is_rollback else self._choose_user()
+        choice = change.payload.shell if change.undo.is_rollback else self._choose_user()
         return f'{choice}(cd / && as_user "$user" true) || exit 1\n'
 
     def _choose_user(self) -> str:

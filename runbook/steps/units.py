@@ -16,10 +16,9 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 
 from runbook._util.hashing import sha256
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangePayload
 from runbook.engine.diff import Differences, unified_diff
-from runbook.engine.fact_step import FactStateStep, FactStep
-from runbook.engine.step import Step, check_name, check_path
+from runbook.engine.step import FactStateStep, FactStep, check_name, check_path
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
@@ -32,7 +31,7 @@ from runbook.secrets import mask_arguments
 from runbook.steps.installing import from_packages
 
 
-class ReportOnlyStep(Step):
+class ReportOnlyStep(FactStep):
     """A step that reports drift and never removes it: all its changes are `kept`."""
 
     def script(self, change: Change) -> str:
@@ -76,7 +75,7 @@ class UnitFile:
 
 
 @dataclass(frozen=True)
-class PackagedUnit(FactStep, ReportOnlyStep):
+class PackagedUnit(ReportOnlyStep):
     """The unit of a service as shipped in its package, with no drop-ins except the runbook's.
 
     own: the paths of the drop-ins that the runbook writes.
@@ -269,14 +268,15 @@ class SafePaths(FactStateStep):
         return differences
 
     def change(self, differences: Differences) -> Change:
-        return replace(super().change(differences), attributes={name: pair[1] for name, pair in differences.items()})
+        attributes = {name: desired for name, (_, desired) in differences.items()}
+        return replace(super().change(differences), payload=ChangePayload(attributes=attributes))
 
     def script(self, change: Change) -> str:
         """Return the sh text that runs chmod or chown for each difference."""
         lines = ["set -e"]
         for action in change.actions:
             attribute, _, path = action.partition(" of ")
-            value = change.attributes.get(action)
+            value = change.payload.attributes.get(action)
             if attribute == "mode":
                 lines.append(f"chmod {value.zfill(5) if value else 'go-w'} {quote(path)}")
             else:

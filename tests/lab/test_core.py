@@ -20,7 +20,7 @@ from runbook._util.hashing import sha256
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode, Status
 from runbook.engine.results import ApplyResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import ApplyFailed, AuthenticationRefused, BecomeFailed
 from runbook.hosts.ssh.login import Login
 from runbook.hosts.ssh.relay import relay
@@ -96,7 +96,7 @@ def once(name: str, script: str) -> Command:
 
 def test_every_login_becomes_root(lab: Lab, ask: Ask, make_site: MakeSite, operator: dict[str, str]) -> None:
     deploy = {"user": "deploy", "become": "sudo"}
-    steps: list[Step] = [
+    steps: list[FactStep] = [
         Directory(PLACE, mode="0700"),
         File(f"{PLACE}/file", "a\n", mode="0600", owner="operator", group="users"),
         Command("who", f"test -e {PLACE}/who", f"{{ id -un; cat; }} >{PLACE}/who\n"),
@@ -210,7 +210,7 @@ def test_packages_are_replaced_by_other_versions(lab: Lab, ask: Ask, make_site: 
 def test_a_service_restarts_only_for_newer_files(lab: Lab, ask: Ask, make_site: MakeSite) -> None:
     node, name = lab.nodes[0], "runbook-rehearsal"
 
-    def steps(content: str) -> list[Step]:
+    def steps(content: str) -> list[FactStep]:
         files = [Directory(PLACE), File(f"{PLACE}/rehearsal.conf", content)]
         return [*files, Service(name, restart_if_newer=(f"{PLACE}/rehearsal.conf",))]
 

@@ -26,9 +26,9 @@ import urllib3
 from runbook._util import concurrency
 from runbook.engine.applying import fetching
 from runbook.engine.applying.script_runner import ScriptRunner
-from runbook.engine.step import NO_PROBE
 from runbook.engine.undo import host_note
 from runbook.errors import HostUnreachable, RunbookError
+from runbook.hosts.facts import Found
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.host import FactBatch
 from runbook.hosts.ssh import silence
@@ -187,7 +187,9 @@ def _frame(process: Process, host: Host, run: ScriptRunner | None, piece: Piece)
     kind, _, index = piece.key.partition("-")
     planned = run.progress.runs[int(index)]
     if kind == "probe":
-        return Frame("" if piece.text == NO_PROBE else shell.probe(host, planned.step), status=0)
+        if planned.own_probe is None:
+            return Frame(status=0)
+        return _Answered(status=0, answers={planned.own_probe: Found(shell.probe(host, planned.step))})
     process.judge.running_script(host.name, planned.step.label)
     try:
         with process.acting(host.name, planned.step.label), bad_values.keeping(host, piece.text, process.cluster.now):

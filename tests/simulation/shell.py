@@ -14,7 +14,7 @@ import tarfile
 from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.change import Change
 from runbook.engine.restarting.rollback import FormerDaemon
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.engine.undo.former_files import FormerFile
 from runbook.services.common.daemon.drift import ForeignFlags, OwnUnit, StrayDaemons
 from runbook.services.common.daemon.flag_directory import FlagDirectory
@@ -50,22 +50,22 @@ SETTLED = (
 # steps
 
 
-def probe(host: Host, step: Step) -> str:
+def probe(host: Host, step: FactStep) -> str:
     """Return the output of a step's probe."""
     if isinstance(step, Command) and step.name.endswith(" aside"):
         return f"holds={int(step.name.split()[1] in host.data)}\n"
     raise NotModelled(f"the probe of {type(step).__name__} '{step.label}'")
 
 
-def perform(cluster: Cluster, host: Host, step: Step, change: Change) -> None:
+def perform(cluster: Cluster, host: Host, step: FactStep, change: Change) -> None:
     """Do what the script of a step does. Raises Refused if it fails."""
     match step:
         case File() | EditedFile() | ListFlag() | Absent():
-            if change.content is None:
+            if change.payload.content is None:
                 cluster.remove(host, step.path)
             else:
-                check_overrides(host.name, change.content.decode())
-                cluster.write(host, step.path, change.content.decode())
+                check_overrides(host.name, change.payload.content.decode())
+                cluster.write(host, step.path, change.payload.content.decode())
             if isinstance(step, File):
                 host.modes[step.path] = int(step.mode, 8)
         case FormerFile(kept) if copy := host.kept.get(f"{kept.directory}/copy"):

@@ -8,7 +8,7 @@ from random import Random
 
 import pytest
 
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.run.chapter import Chapter, section
 from runbook.run.open_chapter import connections
 from runbook.run.open_chapter.run import ChapterRun
@@ -33,17 +33,17 @@ WRITERS = {
 }
 _OWN_STATE = f"file {ENDED_TASKS}"
 """The step that removes the mark of a host once a restart has kept its tasks. It is a part of that restart."""
-Sections = Sequence[Sequence[Step]]
+Sections = Sequence[Sequence[FactStep]]
 
 
 def draw_sections(random: Random) -> Sections:
     """Return two sections for each chapter. A file has one step, before or after those of the daemons that watch it."""
-    steps: list[Step] = random.sample(list(WRITERS.values()), random.randint(1, 4))
+    steps: list[FactStep] = random.sample(list(WRITERS.values()), random.randint(1, 4))
     for daemon in random.choice([[SLAVE], [SLAVE], [MASTER], [SLAVE, MASTER]]):
         watched = tuple(random.sample(list(WRITERS), random.randint(1, 3)))
         position = random.choice([len(steps), random.randint(0, len(steps))])
         steps.insert(position, Service(daemon, restart_if_newer=watched))
-    sections: list[list[Step]] = [[] for _ in range(2 * len(NUMBERS))]
+    sections: list[list[FactStep]] = [[] for _ in range(2 * len(NUMBERS))]
     for index, step in zip(sorted(random.choices(range(len(sections)), k=len(steps))), steps, strict=True):
         sections[index].append(step)
     return sections

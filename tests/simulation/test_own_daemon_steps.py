@@ -13,7 +13,7 @@ import pytest
 from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.hosts.facts.daemons import ProcessSearch
 from runbook.run.chapter import Chapter, section
 from runbook.site import HostParameters
@@ -40,11 +40,11 @@ class OwnService(Service):
         return ()
 
 
-def restart(unit: str, **options: object) -> list[Step]:
+def restart(unit: str, **options: object) -> list[FactStep]:
     return [File(LIMITS, "1\n"), OwnService(unit, enabled=None, restart_if_newer=(LIMITS,), **options)]
 
 
-def _resolved(step: Step) -> Step:
+def _resolved(step: FactStep) -> FactStep:
     step = step.step if isinstance(step, JudgedStep) else step
     return replace(step, name=ALIASES.get(step.name, step.name)) if isinstance(step, Service) else step
 
@@ -67,7 +67,7 @@ def own(simulation: Simulation) -> Iterator[Own]:
         return model
 
     def run(
-        steps: list[Step],
+        steps: list[FactStep],
         rolling: bool = False,
         plan: Run | None = None,
         checks: dict[str, Check] | None = None,

@@ -13,7 +13,9 @@ from typing import Any
 import pytest
 
 import runbook
+from runbook.engine.applying.fetching import script_of
 from runbook.errors import ApplyFailed, RunbookError
+from runbook.hosts.facts.host import batches_of
 from runbook.records import notification
 from runbook.services.common.http import client as http
 from runbook.site import settings
@@ -53,7 +55,8 @@ def test_every_name_is_used_in_an_example() -> None:
 
 def test_examples_of_steps_are_valid(names: dict[str, Any]) -> None:
     for step in names["STEPS"]:
-        assert subprocess.run(["sh", "-n"], input=step.probe(), text=True).returncode == 0, step.label
+        scripts = "".join(map(script_of, batches_of(step.needed_facts)))
+        assert subprocess.run(["sh", "-n"], input=scripts, text=True).returncode == 0, step.label
 
 
 def test_example_of_a_fact_has_three_answers_and_plans_a_step(names: dict[str, Any], fleet: Fleet) -> None:
@@ -110,3 +113,9 @@ def test_only_the_main_thread_pauses_the_garbage_collector(monkeypatch: pytest.M
     assert switched == []
     http._decode_json(large)
     assert switched == ["off", "on"]
+
+
+@pytest.mark.parametrize(("name", "successor"), [("Step", "FactStep"), ("StateStep", "FactStateStep")])
+def test_a_former_base_class_names_its_successor(name: str, successor: str) -> None:
+    with pytest.raises(ImportError, match=f"`{name}` is gone: subclass `{successor}`"):
+        exec(f"from runbook import {name}")

@@ -16,10 +16,10 @@ from runbook._util.wording import first
 from runbook.engine.modes import Mode
 from runbook.errors import RunbookError
 from runbook.hosts.facts.cache import cache
-from runbook.hosts.facts.fact import AnyFact, Fetched, Unknown
+from runbook.hosts.facts.fact import AnyFact, Fetched, Probe, Unknown
 from runbook.hosts.facts.host import FactBatch, HostFacts
 from runbook.hosts.ssh.session import ConnectionLost, DeadlinePassed, SshSession
-from runbook.hosts.ssh.shell import Frame, Piece, quote
+from runbook.hosts.ssh.shell import Frame, Piece, question, quote
 
 GRACE = 10.0
 """Seconds that an execution may take beyond the time limits of its scripts."""
@@ -43,6 +43,8 @@ def host_facts(session: SshSession, mode: Mode) -> HostFacts:
 
 def script_of(batch: FactBatch) -> str:
     """Return the sh text that runs the script of a batch with its arguments, under its time limit."""
+    if isinstance(probe := batch.facts[0], Probe):
+        return question(probe.text)
     arguments = " ".join(map(quote, batch.arguments))
     return f"exec timeout -k 2 {batch.seconds:g} sh -c {quote(batch.kind.script)} sh {arguments}\n"
 
@@ -105,6 +107,11 @@ def _convert_frame(frame: Frame) -> Fetched:
     """Return the exit status and output of a script that has ended, in the form that facts parse."""
     assert frame.status is not None
     return Fetched(frame.status, frame.out, frame.err)
+
+
+def take_probe(host: HostFacts, probe: Probe, frame: Frame) -> None:
+    """Add the output of a probe, which the caller has run, to the reading `host`."""
+    host.take({FactBatch((probe,)): _convert_frame(frame)})
 
 
 class PendingFacts:

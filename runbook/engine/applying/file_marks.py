@@ -6,14 +6,14 @@ from collections.abc import Iterable
 
 from runbook.engine.gates.limit import LISTING, FileMarks, short_hash
 from runbook.engine.restartable import as_daemon
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import RunbookError
 from runbook.hosts.facts import Found, HostFacts, Missing
 from runbook.hosts.facts.files import DirectoryEntries, FileText, PathStatus
 from runbook.secrets import mask
 
 
-def marks_of_step(step: Step, host: HostFacts | None, *, contents: bool = True) -> FileMarks:
+def marks_of_step(step: FactStep, host: HostFacts | None, *, contents: bool = True) -> FileMarks:
     """Return the marks of the files that a step writes or watches, and of all that its running daemon would read. This
     may fetch facts from the host.
     """
@@ -24,7 +24,7 @@ def marks_of_step(step: Step, host: HostFacts | None, *, contents: bool = True) 
     return {**_read_daemon_marks(step, host), **_compute_marks(host, facts, contents)}
 
 
-def _read_daemon_marks(step: Step, host: HostFacts) -> FileMarks:
+def _read_daemon_marks(step: FactStep, host: HostFacts) -> FileMarks:
     """Fetch the marks of the files that a restart would load, and their list; empty if the step is no daemon."""
     daemon = as_daemon(step)
     try:

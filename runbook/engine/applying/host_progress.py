@@ -12,20 +12,20 @@ from collections.abc import Collection, Sequence
 from runbook.engine.applying.step_run import StepRun, Vet
 from runbook.engine.modes import Mode, Status
 from runbook.engine.results import StepResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import RunbookError
 
 
 class HostProgress:
     """The `steps` of one call on the host with the name `host`. `runs` has the `StepRun` of each, in the same order."""
 
-    def __init__(self, host: str, mode: Mode, steps: Sequence[Step], vet: Vet | None = None) -> None:
+    def __init__(self, host: str, mode: Mode, steps: Sequence[FactStep], vet: Vet | None = None) -> None:
         self.host = host
         self._vet = vet
         self.mode = mode
         self.start_over(steps)
 
-    def start_over(self, steps: Sequence[Step]) -> None:
+    def start_over(self, steps: Sequence[FactStep]) -> None:
         """Forget all progress, and begin again with `steps`."""
         self.steps = steps
         self.runs = [StepRun(index, step, vet=self._vet) for index, step in enumerate(steps)]
@@ -74,7 +74,7 @@ class HostProgress:
             status = Status.FAILED if run.cut_off else Status.SKIPPED
             self.record(run, status, *run.given_up("an earlier step failed"))
 
-    def skip_open(self, reason: str, planned: Collection[StepRun], steps: Sequence[Step] = ()) -> None:
+    def skip_open(self, reason: str, planned: Collection[StepRun], steps: Sequence[FactStep] = ()) -> None:
         """Record all open steps as skipped because of `reason`.
 
         If `steps` is given, `reason` concerns only these; the others report it as that of another step.

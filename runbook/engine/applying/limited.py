@@ -17,7 +17,7 @@ from runbook.engine.applying.run import HostRun
 from runbook.engine.change import Change
 from runbook.engine.gates.limit import ChangeEffect, FileMarks, PlanLimit, ProposedChange, is_part_of_a_change
 from runbook.engine.modes import Status
-from runbook.engine.step import ANYTHING, Step
+from runbook.engine.step import ANYTHING, FactStep
 
 _RESTARTS = ((), ("restart",), ("stop", "start"))
 """The `Change.actions` with which a step only puts its watched files into effect."""
@@ -34,7 +34,7 @@ class LimitedWaves:
     limit: PlanLimit
     is_part: bool = field(default_factory=is_part_of_a_change)
 
-    def judged(self, run: HostRun, changes: Sequence[tuple[Step, Change]]) -> Iterator[tuple[ProposedChange, str]]:
+    def judged(self, run: HostRun, changes: Sequence[tuple[FactStep, Change]]) -> Iterator[tuple[ProposedChange, str]]:
         """Yield each change with the reason why it exceeds the plan; that is empty if it does not.
 
         Each is judged as if the earlier ones had begun. Nothing is recorded: this works on a copy of the host's limit.
@@ -47,9 +47,9 @@ class LimitedWaves:
             expected.add(proposed.effect(is_planned=not objection))
             yield proposed, objection
 
-    def _describe_change(self, run: HostRun, step: Step, change: Change) -> ProposedChange:
+    def _describe_change(self, run: HostRun, step: FactStep, change: Change) -> ProposedChange:
         """Return a step's change in the form that the limit compares with the plan."""
-        is_due_anyway = change.after_crash and change.actions in _RESTARTS  # systemd is about to start it
+        is_due_anyway = change.review.after_crash and change.actions in _RESTARTS  # systemd is about to start it
         return ProposedChange(
             run.host,
             step.label,
@@ -61,7 +61,7 @@ class LimitedWaves:
             files=run.file_marks(step),
             is_broad=ANYTHING in step.touches,
             is_part=self.is_part or is_due_anyway,
-            is_in_use=change.lists_tasks,
+            is_in_use=change.review.lists_tasks,
         )
 
     def act(self, run: HostRun) -> None:

@@ -19,7 +19,7 @@ from runbook.engine.applying.wave_script import Wave
 from runbook.engine.change import Change
 from runbook.engine.choices import of_step, record_choice
 from runbook.engine.modes import Mode, Status
-from runbook.engine.step import ANYTHING, Step
+from runbook.engine.step import ANYTHING, FactStep
 from runbook.engine.undo.prediction import limit_of_rollback, unknown_until
 from runbook.errors import StepFailed
 from runbook.hosts.ssh.relay import NOTICE
@@ -40,7 +40,7 @@ def plan_wave(progress: HostProgress, find_unloaded: FindUnloaded) -> Wave:
     """
     open_runs = progress.open
     planned: list[StepRun] = []
-    ahead: list[tuple[Step, Change]] = []
+    ahead: list[tuple[FactStep, Change]] = []
     touched: Touched = {}
     for position, run in enumerate(open_runs):
         paths = frozenset(touched)
@@ -111,7 +111,7 @@ class Predictor:
     def _is_plan(self) -> bool:
         return self.progress.mode is Mode.PLAN
 
-    def _find_written_earlier(self, step: Step) -> Touched:
+    def _find_written_earlier(self, step: FactStep) -> Touched:
         """Return the files that earlier calls change after they have last shown a change of `step`."""
         written: Touched = {}
         for label, paths in takewhile(lambda change: change[0] != step.label, reversed(self.earlier)):
@@ -143,13 +143,13 @@ class Predictor:
         status = Status.WOULD_CHANGE if summary else Status.OK
         if run.change is not None and run.change.kept:
             status, _, _ = run.accepted
-        may_differ = bool(awaited or self.condition) or (run.change is not None and run.change.uncertain)
+        may_differ = bool(awaited or self.condition) or (run.change is not None and run.change.review.uncertain)
         uncertain = may_differ and self._is_plan and status is Status.WOULD_CHANGE
         self.progress.record(run, status, summary, diff, uncertain=uncertain)
 
     def _add_notes(self, run: StepRun) -> None:
         """Add to `run.notes` that an upload may be relayed, what a rollback cannot undo, and the `condition`."""
-        if run.change and run.change.uploads and self.relays:
+        if run.change and run.change.payload.uploads and self.relays:
             run.notes.append(NOTICE)
         if not run.pending:
             return
@@ -159,18 +159,18 @@ class Predictor:
         run.notes.append(self.condition)
 
 
-def _find_altering_step(step: Step, touched: Touched) -> str | None:
+def _find_altering_step(step: FactStep, touched: Touched) -> str | None:
     """Return the label of the earlier step whose change may alter the current state of `step`, if there is one."""
     if ANYTHING in touched:
         return touched[ANYTHING]
     return next((touched[path] for path in sorted(step.reads) if path in touched), None)
 
 
-def _plan_later_gates(later: Sequence[StepRun], paths: frozenset[str]) -> list[tuple[Step, Change]]:
+def _plan_later_gates(later: Sequence[StepRun], paths: frozenset[str]) -> list[tuple[FactStep, Change]]:
     """Return the changes of the `later` steps whose gates must be approved before a wave changes `paths`."""
     ahead = []
     for run in later:
-        if change := run.plan_ahead(paths):
+        if change := run.step.plan_ahead(run.facts, paths):
             ahead.append((run.step, change))
     return ahead
 
@@ -179,7 +179,7 @@ def _register_change(host: str, run: StepRun, touched: Touched) -> None:
     """If a step has a change to make, add its paths to `touched`, and record what it has chosen, such as a version."""
     if not run.pending:
         return
-    if run.pending.chosen:
-        record_choice(of_step(host, run.step.label), run.pending.chosen)
+    if run.pending.review.chosen:
+        record_choice(of_step(host, run.step.label), run.pending.review.chosen)
     for path in run.step.touches:
         touched.setdefault(path, run.step.label)

@@ -1,6 +1,6 @@
 """`HostRun` takes the steps of one host through one call: read, plan, change, and read again to confirm.
 
-To *probe* a step is to fetch its facts and to run its probe script, if it has one. The first SSH execution probes all
+To *probe* a step is to fetch its facts, with its `Probe` if it has one. The first SSH execution probes all
 steps, which share their facts. The next one makes the changes, and probes each step again after its change.
 
 A *wave* consists of the steps that can be planned from what is known now. It ends before a step whose current state a
@@ -38,7 +38,7 @@ from runbook.engine.guarding import leave_out, unchangeable
 from runbook.engine.modes import Mode, Status
 from runbook.engine.restartable import DaemonReading, Restartable, as_daemon
 from runbook.engine.results import BAD, StepResult
-from runbook.engine.step import NO_PROBE, Step
+from runbook.engine.step import FactStep
 from runbook.engine.undo import host_note
 from runbook.engine.undo.undo_log import UndoLog
 from runbook.errors import HostUnreachable, RecordError, RunbookError, StepFailed
@@ -79,12 +79,12 @@ class HostRun:
     """
 
     session: SshSession
-    steps: Sequence[Step]
+    steps: Sequence[FactStep]
     mode: Mode
     record: str
     seconds: float
     deliveries: dict[Upload, Delivery] = field(default_factory=dict)
-    with_guards: Callable[[Step, HostFacts], Step] | None = field(default=None, kw_only=True)
+    with_guards: Callable[[FactStep, HostFacts], FactStep] | None = field(default=None, kw_only=True)
     vet: Vet | None = field(default=None, kw_only=True)
     support: Callable[[HostFacts], DaemonSupport] | None = field(default=None, kw_only=True)
     unsupported: str = field(default="", init=False)
@@ -115,17 +115,17 @@ class HostRun:
         return tuple(run.result for run in self._progress.runs if run.result is not None)
 
     @property
-    def changes(self) -> list[tuple[Step, Change]]:
+    def changes(self) -> list[tuple[FactStep, Change]]:
         """The changes that the next wave will make."""
         return [(run.step, change) for run, change in self._next_wave.changes]
 
     @property
-    def ahead(self) -> list[tuple[Step, Change]]:
-        """The changes of later waves whose gates are asked before the next one (`Step.plan_ahead`)."""
+    def ahead(self) -> list[tuple[FactStep, Change]]:
+        """The changes of later waves whose gates are asked before the next one (`FactStep.plan_ahead`)."""
         return self._next_wave.ahead
 
     @property
-    def predicted(self) -> list[tuple[Step, Change]]:
+    def predicted(self) -> list[tuple[FactStep, Change]]:
         """In plan and verify mode, the changes that an apply would make."""
         return [(run.step, run.pending) for run in self._progress.runs if run.pending is not None]
 
@@ -150,7 +150,7 @@ class HostRun:
         """Whether every step has a result."""
         return not self._progress.open
 
-    def file_marks(self, step: Step) -> FileMarks:
+    def file_marks(self, step: FactStep) -> FileMarks:
         """Return the marks, by which a reviewed plan notices an edit, of the files of a step at its last probe."""
         return marks_of_step(step, next(run.reading for run in self._progress.runs if run.step is step))
 
@@ -171,7 +171,7 @@ class HostRun:
     def restarts_daemon(self) -> bool:
         """Whether the next wave replaces the process of a daemon."""
         changes = (change for step, change in self.changes if as_daemon(step))
-        return any(change.keeps_former or {"restart", "stop"} & set(change.actions) for change in changes)
+        return any(change.undo.keeps_former or {"restart", "stop"} & set(change.actions) for change in changes)
 
     @property
     def has_begun_daemon_change(self) -> bool:
@@ -186,7 +186,7 @@ class HostRun:
         restarts = self.undo[self.host].restarts
         return any(restart.former.instance and restart.label in self.failed_scripts for restart in restarts)
 
-    def with_steps(self, steps: Sequence[Step], *, condition: str = "") -> HostRun:
+    def with_steps(self, steps: Sequence[FactStep], *, condition: str = "") -> HostRun:
         """Return a new run of other steps on this host. It has no `undo`, so its changes are not rolled back."""
         return HostRun(
             self.session, steps, self.mode, self.record, self.seconds, as_found=self.as_found, condition=condition
@@ -196,13 +196,11 @@ class HostRun:
         """Set `was_well`, which is stored with each restart that the next waves begin."""
         self.was_well = is_healthy
 
-    def read_for(self, step: Step) -> HostFacts:
+    def read_for(self, step: FactStep) -> HostFacts:
         """Read the host for one step now, and record nothing. Raises StepFailed, and the errors of a connection."""
         other = self.with_steps([step])
         other._probe_open_steps()
         (run,) = other._progress.runs
-        if run.error is not None:
-            raise run.error
         return run.facts
 
     def read_daemon(self, label: str) -> DaemonReading:
@@ -233,7 +231,7 @@ class HostRun:
         except RunbookError as error:
             self._progress.record_error(Status.FAILED, error)
 
-    def probe_and_plan(self, steps: Sequence[Step] | None = None) -> None:
+    def probe_and_plan(self, steps: Sequence[FactStep] | None = None) -> None:
         """Read the host, and plan the steps that have no result yet. The host is not changed.
 
         An apply plans the next wave; `plan` and `verify` record all results. `undo` gets the host's state file and its
@@ -269,7 +267,7 @@ class HostRun:
         If an upload fails, its step fails and the steps after it are skipped.
         """
         for run, change in self._next_wave.changes:
-            for upload in change.uploads:
+            for upload in change.payload.uploads:
                 delivery = self.deliveries.get(upload, Delivery(None))
                 try:
                     path = delivery.path or self._runner.send_file(upload)
@@ -312,7 +310,7 @@ class HostRun:
         if not self.finished:
             self._plan_open_steps()
 
-    def skip(self, reason: str, steps: Sequence[Step] = ()) -> None:
+    def skip(self, reason: str, steps: Sequence[FactStep] = ()) -> None:
         """Record the remaining steps as skipped because of `reason`.
 
         If `steps` is given, `reason` concerns only these; the other steps report it as that of another step. A step
@@ -327,7 +325,7 @@ class HostRun:
 
     # reading the host
 
-    def _update_steps(self, steps: Sequence[Step] | None) -> None:
+    def _update_steps(self, steps: Sequence[FactStep] | None) -> None:
         """Take over a newer description of the steps, if there is one. Until work has begun, restart the clock."""
         has_begun = bool(self.results) or self._progress.has_sent_change
         if has_begun:
@@ -353,7 +351,7 @@ class HostRun:
 
         Before the first change they include the platform and the state file, if those are needed.
         """
-        needed = [fact for run in runs for fact in run.step.needed_facts]
+        needed = [fact for run in runs for fact in run.step.needed_facts if fact != run.own_probe]
         if self.support is not None and not self._progress.has_sent_change:
             needed.append(Platform())
         if self._needs_state_file:
@@ -373,14 +371,13 @@ class HostRun:
         """
         runs = self._progress.open
         fetching = self._begin_reading(runs)
-        probes = (run.probe for run in runs)
-        pieces = fetching.pieces + [probe for probe in probes if probe.text != NO_PROBE]
+        pieces = fetching.pieces + [run.probe for run in runs if run.own_probe]
         frames: dict[str, Frame] = {}
         if pieces or exclusive or not runs:  # without any step, the execution still shows that the host answers
             frames = self._runner.send_probes(pieces, exclusive).frames
         host = fetching.take(frames)
         for run in runs:
-            run.read(frames.get(f"probe-{run.index}", Frame()), host)
+            run.read(frames, host)
         return host
 
     # planning
@@ -404,7 +401,7 @@ class HostRun:
     def _add_guards(self) -> bool:
         """Replace each open step by what `with_guards` returns for it. Return whether any is another one now.
 
-        Guards have probes too, so the host must then be read again. A step fails if a fact for this is unknown.
+        Guards need facts too, so the host must then be read again. A step fails if a fact for this is unknown.
         """
         if self.with_guards is None:
             return False
@@ -436,7 +433,7 @@ class HostRun:
         if daemon is None or self.undo is None:
             return NOTHING
         restart = self.undo[self.host].restart_by(run.step.label)
-        if restart is None or not restart.loaded or run.error:
+        if restart is None or not restart.loaded:
             return NOTHING
         return frozenset(restart.loaded.get(daemon.read_daemon(run.facts).instance, ()))
 
@@ -470,7 +467,7 @@ class HostRun:
 
         The steps after the wave get their new reading, and stay open.
 
-        A script ends at a change that fails, but not at one that its probe does not confirm: only `plan` can tell that.
+        A script ends at a change that fails, but not at one that its probe does not confirm: only its plan shows that.
         So the changes after an unconfirmed one get their own results, and the other steps are skipped.
         """
         progress, frames = self._progress, transcript.frames
@@ -491,7 +488,7 @@ class HostRun:
                     unseen.cut_off = unseen.attempted is not None
                 break
             assert run.fetching is not None
-            run.read(probe, run.fetching.take(frames))
+            run.read(frames, run.fetching.take(frames))
             if run in self._next_wave.runs and (confirmed or run.attempted):
                 confirmed &= self._confirm_step(run)
             elif not confirmed:

@@ -10,16 +10,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
-from runbook.engine.applying.fetching import PendingFacts
+from runbook.engine.applying.fetching import PendingFacts, take_probe
 from runbook.engine.applying.file_marks import marks_of_step
 from runbook.engine.change import Change
 from runbook.engine.modes import Mode, Status
-from runbook.engine.probing import plan_step, plan_step_ahead
 from runbook.engine.results import StepResult
-from runbook.engine.step import NO_PROBE, Step
+from runbook.engine.step import FactStep
 from runbook.errors import MAY_HAVE_CHANGED, RunbookError, StepFailed
 from runbook.hosts.executions import recording
 from runbook.hosts.executions.execution import Execution
+from runbook.hosts.facts.fact import Probe
 from runbook.hosts.facts.host import HostFacts
 from runbook.hosts.ssh.relay import Delivery
 from runbook.hosts.ssh.shell import Frame, Piece, question
@@ -28,6 +28,8 @@ from runbook.hosts.ssh.uploads import artifact_size, placing
 from runbook.secrets import mask
 
 NOTHING: frozenset[str] = frozenset()
+NO_PROBE = ": it plans from facts\n"
+"""The piece of a step without a probe. In a wave, its end shows that the step's facts have arrived."""
 Vet = Callable[[Change], None]
 
 
@@ -35,7 +37,7 @@ Vet = Callable[[Change], None]
 class StepRun:
     """The progress of one step on one host.
 
-    reading: the host when the step was last probed; None before. error: why the probe failed, if it did.
+    reading: the host when the step was last probed; None before.
     change: what remains to be done. attempted: the change that was sent to the host and may have been made.
     cut_off: whether the output of a script ended before it showed what became of `attempted`.
     output: what the script of the change printed, if it failed.
@@ -46,9 +48,8 @@ class StepRun:
     """
 
     index: int
-    step: Step
+    step: FactStep
     reading: HostFacts | None = None
-    error: StepFailed | None = None
     change: Change | None = None
     attempted: Change | None = None
     cut_off: bool = False
@@ -75,42 +76,38 @@ class StepRun:
         return f'the step "{self.step.label}"'
 
     @property
-    def probe(self) -> Piece:
-        """The piece that runs the step's probe."""
-        text = question(self.step.probe())
-        subject = "" if text == NO_PROBE else f"probe {self.step.label}"
-        return Piece(f"probe-{self.index}", text, short=True, subject=subject, awaited=self._awaited)
+    def own_probe(self) -> Probe | None:
+        """The step's first `Probe`. It runs after the shared facts, so that only this step is blamed if it hangs."""
+        return next((fact for fact in self.step.needed_facts if isinstance(fact, Probe)), None)
 
-    def read(self, frame: Frame, host: HostFacts) -> None:
-        """Store the output of the step's probe with the facts of that moment, or the error if the probe failed."""
-        self.reading = host.with_probe_output(frame.out)
-        self.error = None
-        if frame.status:
-            output = mask(frame.err.strip()) or f"the probe exited with status {frame.status}"
-            self.error = StepFailed(f"could not determine the current state: {output}")
+    @property
+    def probe(self) -> Piece:
+        """The piece that runs `own_probe`."""
+        key, probe = f"probe-{self.index}", self.own_probe
+        if probe is None:
+            return Piece(key, NO_PROBE, short=True, awaited=self._awaited)
+        return Piece(key, question(probe.text), short=True, subject=f"probe {self.step.label}", awaited=self._awaited)
+
+    def read(self, frames: Mapping[str, Frame], host: HostFacts) -> None:
+        """Store `host` as the step's `reading`, and add the answer of `own_probe` from these frames to it."""
+        self.reading = host
+        if probe := self.own_probe:
+            take_probe(host, probe, frames[f"probe-{self.index}"])
 
     def plan(self, touched: frozenset[str] = NOTHING) -> Change | None:
         """Return the change from the last probed state to the desired one, or None. `touched`: paths that will change.
 
-        Raises StepFailed if the probe failed, the desired state cannot be reached, or a file to upload is not as
+        Raises StepFailed if a fact is unknown, the desired state cannot be reached, or a file to upload is not as
         expected.
         """
-        if self.error is not None:
-            raise self.error
-        change = plan_step(self.step, self.facts, touched)
+        change = self.step.plan_on(self.facts, touched)
         if change is None:
             return None
-        for upload in change.uploads:
+        for upload in change.payload.uploads:
             artifact_size(upload)
-        if self.vet and change.listings and not change.is_rollback:
+        if self.vet and change.listings and not change.undo.is_rollback:
             self.vet(change)
         return change
-
-    def plan_ahead(self, touched: frozenset[str]) -> Change | None:
-        """Return what `Step.plan_ahead` returns for the last probed state."""
-        if self.error is not None:
-            return None
-        return plan_step_ahead(self.step, self.facts, touched)
 
     @property
     def keys(self) -> tuple[str, str]:
@@ -126,7 +123,7 @@ class StepRun:
         assert change is not None
         place, make = self.keys
         pieces = []
-        for upload in change.uploads:
+        for upload in change.payload.uploads:
             delivery = deliveries[upload]
             assert delivery.path is not None
             if delivery.note:
@@ -199,7 +196,7 @@ class StepRun:
         result = replace(result, summary="; ".join(filter(None, [result.summary, *self.notes])))
         if mode is Mode.PLAN:
             result = replace(result, files=marks_of_step(self.step, self.reading, contents=self.pending is not None))
-            result = replace(result, lists_tasks=self.change is not None and self.change.lists_tasks)
+            result = replace(result, lists_tasks=self.change is not None and self.change.review.lists_tasks)
             if self.pending is not None:
                 result = replace(result, touches=sorted(path for path in self.step.touches if path.startswith("/")))
             if self.pending is not None and not result.uncertain:

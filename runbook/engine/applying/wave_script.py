@@ -15,7 +15,7 @@ from itertools import takewhile
 from runbook.engine.applying.fetching import PendingFacts
 from runbook.engine.applying.step_run import StepRun
 from runbook.engine.change import Change
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.hosts.ssh.relay import Delivery
 from runbook.hosts.ssh.shell import Piece
 from runbook.hosts.ssh.state_directory import Upload
@@ -26,11 +26,11 @@ class Wave:
     """Consecutive steps of one host that were planned from one reading.
 
     runs: these steps, with or without a change.
-    ahead: the changes of later steps whose gates must be approved before this wave (`Step.plan_ahead`).
+    ahead: the changes of later steps whose gates must be approved before this wave (`FactStep.plan_ahead`).
     """
 
     runs: list[StepRun] = field(default_factory=list)
-    ahead: list[tuple[Step, Change]] = field(default_factory=list)
+    ahead: list[tuple[FactStep, Change]] = field(default_factory=list)
 
     @property
     def changes(self) -> list[tuple[StepRun, Change]]:

@@ -29,7 +29,7 @@ from runbook.engine.gates.request import DiffHashes, GateRequest, diff_hashes
 from runbook.engine.gates.rounds import ROUNDS, unsteady
 from runbook.engine.gates.tasks import TaskListing, without_listings
 from runbook.engine.gates.values import ChangedValues
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.engine.targets import Targets
 from runbook.errors import CheckFailed, GateRefused
 from runbook.hosts.ssh.relay import relay
@@ -54,7 +54,7 @@ class Waves:
 
     approval: Approval
     targets: Targets
-    steps: Callable[[str], Sequence[Step]]
+    steps: Callable[[str], Sequence[FactStep]]
     stopped: GateRefused | CheckFailed | None = None
     interruption: Interruption = field(default_factory=Interruption, kw_only=True)
     sessions: Sequence[SshSession] = field(default=(), kw_only=True)
@@ -262,14 +262,14 @@ class Waves:
             if objection
         ]
 
-    def _use_reviewed_consequence(self, host: str, step: Step, change: Change) -> Change:
+    def _use_reviewed_consequence(self, host: str, step: FactStep, change: Change) -> Change:
         """Return the change with its `foreseen_consequence` if the reviewed plan showed that text at all its gates.
 
         That is the wording of a plan that lacked some details. Otherwise return the change as it is.
         """
-        if not change.foreseen_consequence:
+        if not change.review.foreseen_consequence:
             return change
-        foreseen = replace(change, consequence=change.foreseen_consequence)
+        foreseen = replace(change, consequence=change.review.foreseen_consequence)
         requests = (_build_request(item.gate, [item]) for item in _split_by_gate(host, [(step, foreseen)]))
         if all(request.consequences <= self.approval.consent.consequences for request in requests):
             return foreseen
@@ -295,7 +295,7 @@ def _will_end_process(run: HostRun) -> bool:
     return run.restarts_daemon or any("stop" in change.actions for _, change in run.changes)
 
 
-def _split_by_gate(host: str, changes: Sequence[tuple[Step, Change]]) -> Iterator[_GatedChange]:
+def _split_by_gate(host: str, changes: Sequence[tuple[FactStep, Change]]) -> Iterator[_GatedChange]:
     """Yield one item for each gate of each change.
 
     An item carries the diff of its step and the diffs of the files that the step activates. So the approval of a
@@ -308,7 +308,7 @@ def _split_by_gate(host: str, changes: Sequence[tuple[Step, Change]]) -> Iterato
             for other, written in changes:
                 if other is step or other.touches & step.activates:
                     diffs |= diff_hashes((host, other.label, request.question), other.reviewed(written))
-                    if not written.lists_tasks:
+                    if not written.review.lists_tasks:
                         values.append(ChangedValues(host, other.label, written.diff))
             item = _GatedChange(request.name, host, step.label, request.question, request.covers, diffs)
             yield replace(item, listings=change.listings, values=tuple(values))
@@ -359,7 +359,7 @@ def _relay_uploads(runs: Sequence[HostRun], workers: int | None) -> None:
         if not run.session.login.relay:
             continue
         for _, change in run.changes:
-            for upload in change.uploads:
+            for upload in change.payload.uploads:
                 if upload not in run.deliveries:
                     needed.setdefault(upload, {})[run.host] = run
     for upload, hosts in needed.items():

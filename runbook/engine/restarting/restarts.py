@@ -29,7 +29,7 @@ from runbook.engine.restarting.rollback import (
     plan_file_rollback,
     plan_former_daemon,
 )
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.engine.undo.life_cycle import OpenRestart, RestartStage, paths_of
 from runbook.engine.undo.reconciling import read_loaded, read_observation, reconcile
 from runbook.engine.undo.restart_verdict import (
@@ -160,7 +160,7 @@ class CallRestarts:
         if not returns_to_former:  # the process that runs now is the way back
             loaded = read_loaded(state, restart.label, now, facts)
             writes = [write for write in writes if write not in loaded]
-        steps: list[Step] = [*plan_file_rollback(state, writes, [restart.former], run.record)]
+        steps: list[FactStep] = [*plan_file_rollback(state, writes, [restart.former], run.record)]
         if returns_to_former:
             steps.append(plan_former_daemon(run, restart, now.instance))
         condition = ""

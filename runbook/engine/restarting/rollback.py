@@ -26,13 +26,12 @@ from runbook.engine.applying.run import HostRun
 from runbook.engine.applying.waves import Waves
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition, require, wait_for
-from runbook.engine.fact_step import FactStep
 from runbook.engine.gates.approval import Approval
 from runbook.engine.gates.limit import part_of_a_change
 from runbook.engine.modes import Status
 from runbook.engine.restartable import DaemonReading, Restartable
 from runbook.engine.results import StepResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.engine.targets import Targets
 from runbook.engine.undo.former_files import FormerFile, KeptFile
 from runbook.engine.undo.life_cycle import HostUndo, OpenRestart, UnprovedWrite
@@ -153,15 +152,11 @@ class FormerDaemon(FactStep):
         """The facts that the engine fetches from the host before it plans this step."""
         return self.daemon.needed_facts
 
-    def probe(self) -> str:
-        """Return the read-only sh text that prints the daemon's state, as the daemon's own step does."""
-        return self.daemon.probe()
-
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Return the change that brings back the former daemon; None if that already runs again."""
         if self.daemon.has_returned(host, self.former, self.failed):
             return None
-        return replace(self.daemon.plan_rollback(host, self.former), is_rollback=True)
+        return self.daemon.plan_rollback(host, self.former).as_rollback()
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         """Return the claims that must hold just before the change: a rollback has those of the daemon's own step."""
@@ -352,7 +347,7 @@ class Rollback:
         self._report_state(f"rolled back: {names} runs again, and is well")
 
     def _apply_steps(
-        self, run: HostRun, steps: Sequence[Step], conditions: Sequence[Precondition] = ()
+        self, run: HostRun, steps: Sequence[FactStep], conditions: Sequence[Precondition] = ()
     ) -> Sequence[StepResult]:
         """Apply steps of this rollback on a host. Add their results to `report`, and return them."""
         results = apply_rollback_steps(run, steps, self.approval, conditions)
@@ -426,7 +421,7 @@ def way_back(
 
 
 def apply_rollback_steps(
-    run: HostRun, steps: Sequence[Step], approval: Approval, conditions: Sequence[Precondition] = ()
+    run: HostRun, steps: Sequence[FactStep], approval: Approval, conditions: Sequence[Precondition] = ()
 ) -> Sequence[StepResult]:
     """Apply the steps of a rollback on the host of `run`, and return their results.
 
@@ -448,12 +443,12 @@ def apply_rollback_steps(
     return results
 
 
-def _undoes_foreign_change(step: Step) -> bool:
+def _undoes_foreign_change(step: FactStep) -> bool:
     """Return whether a step rolls back something that another record has changed."""
     return isinstance(step, FormerFile | FormerDaemon) and bool(step.of_record)
 
 
-def _get_fixed_steps(steps: Sequence[Step], host: str) -> Sequence[Step]:
+def _get_fixed_steps(steps: Sequence[FactStep], host: str) -> Sequence[FactStep]:
     """Return `steps` for any host. `Waves` asks for the current steps, and those of a rollback do not change."""
     return steps
 

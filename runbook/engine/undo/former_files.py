@@ -23,7 +23,7 @@ from dataclasses import dataclass, field
 
 from runbook.engine.change import Change
 from runbook.engine.diff import lines_of, unified_diff
-from runbook.engine.fact_step import FactStep
+from runbook.engine.step import FactStep
 from runbook.engine.undone import OF_OTHER_RECORD, ROLLBACK
 from runbook.hosts.executions.execution import MAIN, marked
 from runbook.hosts.facts.fact import AnyFact

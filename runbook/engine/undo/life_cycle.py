@@ -200,7 +200,7 @@ class HostUndo:
             restart = self._continue_restart(earlier, daemon, record)
         writes = self.read_by(restart.former)
         irreversible = restart.irreversible or why_irreversible(change, (write.irreversible for write in writes))
-        concerns_instance = bool(daemon.instance and (change.keeps_former or irreversible))
+        concerns_instance = bool(daemon.instance and (change.undo.keeps_former or irreversible))
         if not (earlier or writes or concerns_instance):
             return self
         # A shared file that this host did not need was not changed for the daemon, but repaired on other hosts.
@@ -316,6 +316,6 @@ def why_irreversible(restart: Change, of_files: Iterable[str]) -> str:
 
     `of_files` has that reason for each change of its files. They do not count if the former container is kept.
     """
-    if restart.irreversible or restart.keeps_former:
-        return restart.irreversible
+    if restart.undo.irreversible or restart.undo.keeps_former:
+        return restart.undo.irreversible
     return next(filter(None, of_files), "")

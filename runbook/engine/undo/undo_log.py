@@ -24,7 +24,7 @@ from runbook._util.stdio import print_note
 from runbook.engine.change import Change
 from runbook.engine.first_pass import require_fresh_facts
 from runbook.engine.restartable import DaemonReading, Restartable, as_daemon
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.engine.undo import host_note
 from runbook.engine.undo.former_files import KeptFile, keeping
 from runbook.engine.undo.life_cycle import FormerSetting, FormerSettings, HostUndo, OpenRestart, UnprovedWrite
@@ -223,7 +223,7 @@ class UndoLog:
         self,
         host: str,
         record: str,
-        wave: Iterable[tuple[Step, Change, HostFacts]],
+        wave: Iterable[tuple[FactStep, Change, HostFacts]],
         was_well: bool,
         readers: Sequence[Reader] = (),
     ) -> list[str]:
@@ -254,12 +254,12 @@ class UndoLog:
             if restarted := as_daemon(step):
                 reading = restarted.read_daemon(facts)
                 state = without_tried(state, step.label, reading, facts, record, self._name)
-                begun = OpenRestart(step.label, reading, was_well, keeps_former=change.keeps_former, record=record)
+                begun = OpenRestart(step.label, reading, was_well, keeps_former=change.undo.keeps_former, record=record)
                 state = state.with_begun(begun, change)
                 restart = state.restart_by(step.label)
                 is_revocable = restart is not None and restart.is_revocable
-            script = step.script(replace(change, is_revocable=is_revocable))
-            scripts.append(keeping(files, script) if change.keeps_copies else script)
+            script = step.script(replace(change, undo=replace(change.undo, is_revocable=is_revocable)))
+            scripts.append(keeping(files, script) if change.undo.keeps_copies else script)
         problem = known.problem
         if state != self[host] and problem is not None and not isinstance(problem, host_note.NoteDamaged):
             raise problem  # a state file that could not be read must not be replaced
@@ -278,9 +278,9 @@ class UndoLog:
         for path in paths:
             known.kept += 1
             file = KeptFile.of(path, record, f"{self._name}-{known.kept}")
-            files.append(_attach_drift(replace(file, is_secret=change.hides_content), running))
+            files.append(_attach_drift(replace(file, is_secret=change.undo.hides_content), running))
         settings = _merge_settings(known.settings.get(path, {}) for path in paths)
-        return UnprovedWrite(tuple(files), change.irreversible, record, change.keeps_copies, settings)
+        return UnprovedWrite(tuple(files), change.undo.irreversible, record, change.undo.keeps_copies, settings)
 
 
 def _merge_settings(parts: Iterable[FormerSettings]) -> FormerSettings:

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from typing import Any, Generic, TypeVar
 
 from runbook._util import concurrency
-from runbook.hosts.facts.fact import AnyFact, FactAnswer, Unknown
+from runbook.hosts.facts.fact import AnyFact, FactAnswer, Probe, Unknown
 
 Key = TypeVar("Key")
 Value = TypeVar("Value")
@@ -75,9 +75,13 @@ class KeptFacts:
         return {fact: answer for fact, (answer, _) in entries.items()}
 
     def keep(self, answers: Answers) -> None:
-        """Store fetched answers in the cache, except unknown ones. Do nothing if it is closed."""
+        """Store fetched answers in the cache, except unknown ones and probes. Do nothing if it is closed."""
         store = self._owner.store
-        known = {fact: answer for fact, answer in answers.items() if not isinstance(answer, Unknown)}
+        known = {
+            fact: answer
+            for fact, answer in answers.items()
+            if not isinstance(answer, Unknown) and not isinstance(fact, Probe)
+        }
         if store is not None and known:
             store.put(self._host, known, self._began)
 

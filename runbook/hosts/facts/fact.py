@@ -142,4 +142,24 @@ class SingleFact(Fact[T_co]):
         return {fact: Found(value)}
 
 
+@dataclass(frozen=True)
+class Probe(SingleFact[str]):
+    """What the sh `text` prints. It must change nothing, and exit with 0 whenever the state is known.
+
+    It is for a state that no other fact shows, and is never cached. In `needed_facts`, it has the step's time limit.
+    """
+
+    text: str
+
+    program = "sh"
+    script = ""  # `text` runs in its place, so that it appears in no process list
+    statuses = tuple(range(256))
+
+    def read(self, fetched: Fetched) -> str | Unknown:
+        if not fetched.status:
+            return fetched.out
+        cause = mask(fetched.err.strip()) or f"the probe exited with status {fetched.status}"
+        return Unknown(cause, StepFailed(f"could not determine the current state: {cause}"))
+
+
 AnyFact: TypeAlias = Fact[Any]

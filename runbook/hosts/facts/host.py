@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from copy import copy
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -23,6 +22,7 @@ from runbook.hosts.facts.fact import (
     Fetched,
     Found,
     Missing,
+    Probe,
     SingleFact,
     Unknown,
 )
@@ -73,7 +73,7 @@ class FactBatch:
 
     def answers(self, fetched: Fetched) -> dict[AnyFact, FactAnswer[Any]]:
         """Parse the output of the script, and return the answer to each fact. What it does not prove is `Unknown`."""
-        if fetched.status in TIMED_OUT:
+        if fetched.status in TIMED_OUT and self.kind is not Probe:
             return dict.fromkeys(self.facts, self.hung)
         try:
             proven = self.kind.parse(self.facts, fetched)
@@ -117,8 +117,6 @@ class HostFacts:
     """If set, the timeout in seconds for the login and for each script."""
     as_found = AsFound()
     """The differences from the parameters that the host keeps."""
-    probe_output = ""
-    """What the probe has printed, in the reading of a step that has one."""
 
     def __init__(self, fetch: Fetcher, name: str = "", kept: KeptFacts | None = None) -> None:
         self.name = name
@@ -163,17 +161,6 @@ class HostFacts:
         """Fetch those of the facts that have no answer yet, in one execution, and keep the answers."""
         if batches := self.lacking(facts):
             self.take(self._fetch(batches))
-
-    def with_probe_output(self, output: str) -> HostFacts:
-        """Return this reading with `output` as its `probe_output`: a copy, unless it already has that output.
-
-        The copy shares all answers with this reading, also those that are fetched later.
-        """
-        if output == self.probe_output:
-            return self
-        reading = copy(self)
-        reading.probe_output = output
-        return reading
 
     def lacking(self, facts: Iterable[AnyFact]) -> list[FactBatch]:
         """Return the batches that must still be fetched for these facts, after copying answers from the shared cache.

@@ -14,7 +14,7 @@ from runbook.cluster.daemon import daemon_class
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Status
 from runbook.engine.results import StepResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import HostFacts, Unknown
@@ -69,7 +69,7 @@ class InjectedFault:
     end: str
     functions: str = ""
 
-    def begun(self, record: str, seconds: int) -> Step:
+    def begun(self, record: str, seconds: int) -> FactStep:
         """Return the step that causes the fault for at most `seconds`. `record` is the name of the record."""
         present = " && ".join(self.signs)
         begin = f"{MAIN}{self.begin}"

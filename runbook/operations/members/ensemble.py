@@ -23,7 +23,7 @@ from runbook.engine.diff import before_after
 from runbook.engine.gates.limit import part_of_a_change
 from runbook.engine.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.engine.modes import Mode
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.presence import Presence
 from runbook.operations.lost import CLAIM, PATIENCE
@@ -204,7 +204,7 @@ class EnsembleOperation(Operation):
                 self._resume_hand_over(longer_site, stage, stage.leaving)
                 self._hand_over(longer_site, stage.leaving)
 
-        def member_steps(host: HostParameters) -> list[Step]:
+        def member_steps(host: HostParameters) -> list[FactStep]:
             return [*settings(site, host, former=stage.leaving), self._build_service_step(site.on(host), stage)]
 
         self.on(self._transition.alive(stage.staying)).rolling(

@@ -8,7 +8,7 @@ from functools import partial
 
 from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.hosts import Hosts
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.ssh.shell import quote
 from runbook.services.common.daemon.flags import Flags
@@ -47,7 +47,7 @@ def data_directories(site: Site, host: str, config: ZooCfg) -> tuple[str, ...]:
 
 def retired_member(
     site: Site, record: str, directories: tuple[str, ...] = (), afresh: Afresh = Cluster
-) -> tuple[Step, ...]:
+) -> tuple[FactStep, ...]:
     """Return the steps that stop a member of ZooKeeper for good: it does not start without its myid.
 
     It stops only if the members of `site` have a quorum of their own; `afresh` makes the readings of that check.
@@ -59,7 +59,7 @@ def retired_member(
     return stopped, *disabled, Absent(myid_path(site)), *set_aside
 
 
-def fenced_master(site: Site, record: str, work_dir: str = "") -> tuple[Step, ...]:
+def fenced_master(site: Site, record: str, work_dir: str = "") -> tuple[FactStep, ...]:
     """Return the steps that stop a master for good: without its file `quorum`, it cannot be started by hand.
 
     It stops only if the other masters on the hosts of `site` keep their quorum. `work_dir`: the one that it uses.
@@ -84,7 +84,7 @@ def master_work_dirs(hosts: Hosts) -> dict[str, str]:
     return paths
 
 
-def _build_set_aside_step(path: str, record: str) -> Step:
+def _build_set_aside_step(path: str, record: str) -> FactStep:
     return Command(f"set {path} aside", f"[ ! -e {quote(path)} ]", f"mv -T {quote(path)} {quote(f'{path}.{record}')}")
 
 

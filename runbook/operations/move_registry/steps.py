@@ -9,11 +9,10 @@ from dataclasses import dataclass, field, replace
 import pandas as pd
 
 from runbook._util.wording import plural
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangePayload
 from runbook.engine.checks import CheckOutcome, Precondition
-from runbook.engine.fact_step import FactStep
 from runbook.engine.gates.request import GateRequest
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.events import Note, emit_note, emit_progress
 from runbook.hosts.facts import HostFacts
@@ -116,7 +115,9 @@ class CopiedTags(ApiStep[Registry, Tags]):
             return None
         overwritten = conflicts(self.tags, state)
         observed = json.dumps({tag: state[tag] for tag in overwritten})
-        change = Change(f"copy {plural(len(missing), 'tag')}", diff, observed, actions=missing)
+        change = Change(
+            f"copy {plural(len(missing), 'tag')}", diff, actions=missing, payload=ChangePayload(observed=observed)
+        )
         if overwritten.items() <= self.approved.items():
             return change
         request = overwriting(overwritten, self.source)
@@ -128,7 +129,7 @@ class CopiedTags(ApiStep[Registry, Tags]):
     def apply(self, client: Registry, change: Change) -> None:
         """Copy each planned image to `client`, its tag last. Raises StepFailed if that tag was pushed meanwhile."""
         copied: dict[str, str] = {}
-        observed = json.loads(change.observed or "{}")
+        observed = json.loads(change.payload.observed or "{}")
         for done, name in enumerate(change.actions):
             emit_progress(f"copy {name}", host=self.service, done=done, total=len(change.actions))
             repository, _, tag = name.rpartition(":")
@@ -250,6 +251,6 @@ class _Retirement(FactStep):
         return f"docker update --restart=no {quote(self.name)} && docker stop {quote(self.name)}"
 
 
-def retired_container(name: str, requires: Sequence[Precondition] = ()) -> Step:
+def retired_container(name: str, requires: Sequence[Precondition] = ()) -> FactStep:
     """Return the step that stops a container for good, if `requires` holds. It and its directories are kept."""
     return _Retirement(name, requires)

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 
 from runbook.engine.hosts import Hosts
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.engine.undo import host_note
-from runbook.hosts.facts.fact import Fact
+from runbook.hosts.facts.fact import Fact, Probe
 from runbook.site import HostParameters
 
 
@@ -19,7 +19,7 @@ def fetch_reads(hosts: Hosts, reads: Callable[[HostParameters], Iterable[object]
 
 def _list_needed_facts(reads: Iterable[object]) -> Iterator[Fact[object]]:
     for read in reads:
-        if isinstance(read, Step):
-            yield from read.needed_facts
+        if isinstance(read, FactStep):
+            yield from (fact for fact in read.needed_facts if not isinstance(fact, Probe))
         elif isinstance(read, Fact):
             yield read

@@ -41,7 +41,7 @@ def before_interruption(site: Site, change: Change) -> Sequence[Precondition]:
 
     A rollback does not wait either: its daemon is unwell, which may be the reason why a deployment cannot end.
     """
-    if interrupts(change) and not change.is_rollback and site.having("marathon"):
+    if interrupts(change) and not change.undo.is_rollback and site.having("marathon"):
         return [Precondition(CLAIM, lambda: none_runs(site), PATIENCE)]
     return []
 

@@ -13,7 +13,7 @@ from runbook.engine.hosts import Hosts, Steps
 from runbook.engine.modes import Mode
 from runbook.engine.restartable import Restartable
 from runbook.engine.results import ApplyResult, StepResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.docker import SETTINGS
@@ -22,6 +22,7 @@ from runbook.services.common.daemon.reverting import Revertible, with_reverted
 from runbook.services.docker import steps
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import DaemonState, daemon_states
+from runbook.services.docker.revertible import RevertibleDaemonJson
 from runbook.services.docker.settings import DaemonJson
 from runbook.services.docker.workload import REMEMBER, Awaited, Workload
 from runbook.services.docker.writing import SHARED_LIST
@@ -108,7 +109,7 @@ class DockerDaemon(Daemon):
             return self.apply(self._list_all_steps, _START)
         return self.apply(lambda host: steps.configured_service(self.site, host), _START)
 
-    def _list_all_steps(self, host: HostParameters) -> Sequence[Step]:
+    def _list_all_steps(self, host: HostParameters) -> Sequence[FactStep]:
         return steps.install(self.site, host), *steps.configured_service(self.site, host)
 
     def apply(self, restarting: Steps, name: str = "") -> ApplyResult:
@@ -140,11 +141,11 @@ class DockerDaemon(Daemon):
     def list_comparisons(self) -> Iterator[Comparison]:
         yield "5.1", lambda: self.hosts.apply(self._list_all_steps)
 
-    def guard_service(self, host: HostParameters, step: Service | CommandService) -> Step:
+    def guard_service(self, host: HostParameters, step: Service | CommandService) -> FactStep:
         judge = replace(steps.service(self.site.on(host)), running=step.running, restart_if_newer=(SETTINGS,))
         return JudgedStep(step, judge, REMEMBER if step.running else "")
 
-    def guard_package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
+    def guard_package(self, host: HostParameters, step: FactStep, name: str, version: str | None) -> FactStep:
         """Wrap `step` in the guards of Docker's package, and remember whether Docker must run afterwards."""
         state = self._before.daemons[host.name]
         self._must_run.setdefault(host.name, bool(state.pid or state.problem or state.awaited))

@@ -105,7 +105,7 @@ class DockerRestart:
         `given_up` is true for insecure registries that the caller removes on purpose. Raises StepFailed if Docker would
         lose a setting, get another storage or bridge, or cannot be read.
         """
-        if change.after_crash:
+        if change.review.after_crash:
             return with_reported_settings(self.settings, change)
         self.refuse_daemons()
         self._refuse_obstacles(given_up)
@@ -191,7 +191,7 @@ class DockerRestart:
         The unit may have been edited: lost options add a gate, and vital differences raise StepFailed.
         """
         change = self.guarded(change, given_up)
-        if change.after_crash or drop_in not in self.launch.unit_files:
+        if change.review.after_crash or drop_in not in self.launch.unit_files:
             return change
         without_drop_in = DockerRestart(self.host, replace(QUERY, without=drop_in).read(self.host))
         without_drop_in.launch.require_known()

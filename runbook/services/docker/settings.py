@@ -17,7 +17,6 @@ from typing import Any
 
 from runbook.engine.change import Change
 from runbook.engine.diff import before_after
-from runbook.engine.fact_step import FactStep
 from runbook.hosts.facts import FactUnknown, HostFacts
 from runbook.hosts.facts.docker import SETTINGS, UNIT, DockerInfo, daemon_options, docker_daemon
 from runbook.hosts.facts.fact import AnyFact
@@ -158,7 +157,7 @@ class DaemonJson:
 
 
 @dataclass(frozen=True)
-class SettingsInUse(FactStep, ReportOnlyStep):
+class SettingsInUse(ReportOnlyStep):
     """Reports the settings of daemon.json that are undeclared or not in use, and a file that Docker cannot read."""
 
     declared: Mapping[str, Any] = field(default_factory=dict, repr=False)

@@ -14,11 +14,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangeReview
 from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.engine.diff import before_after
 from runbook.engine.restartable import DaemonReading
-from runbook.engine.step import ANYTHING, Step, check_name
+from runbook.engine.step import ANYTHING, FactStep, check_name
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.docker import SETTINGS, UNIT
@@ -29,6 +29,7 @@ from runbook.services.common.daemon.costs import add_cost_gates, add_start_gates
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.docker import restart, settings
 from runbook.services.docker.restart import DockerRestart
+from runbook.services.docker.saved_images import undeclared_images
 from runbook.services.docker.upgrade import upgrade_notes
 from runbook.services.docker.workload import REMEMBER, Workload
 from runbook.services.docker.writing import WRITTEN, DeclaredDockerSettings
@@ -120,7 +121,7 @@ class DockerPackage(Package):
         if not installed and Workload.of(host).docker_runs:
             hint = "drain the host and remove that Docker, which ends its containers; or remove the host's role docker"
             raise StepFailed("Docker runs, but no package installed it, so replacing it may be unsafe", hint)
-        hop = Hop(Component.DOCKER, installed, self.version or change.chosen)
+        hop = Hop(Component.DOCKER, installed, self.version or change.review.chosen)
         if not hop.desired:
             refuse(unknown_newest(self.name, yum.newest(host, self.name, self.software)))
         require_hop(hop.component, hop.current, hop.desired)
@@ -204,7 +205,7 @@ class DockerUnit(PackagedDaemon):
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         """Plan a start if Docker is down, else a restart: gated unless all running containers ran before the change."""
         if not self.read_daemon(host).instance:
-            return Change("start", actions=("restart",), after_crash=True)
+            return Change("start", actions=("restart",), review=ChangeReview(after_crash=True))
         change, workload = Change("restart", actions=("restart",)), Workload.of(host)
         is_approved = workload.containers and set(workload.containers) <= set(former.details["containers"].split("\n"))
         if workload.at_stake and not is_approved:
@@ -303,7 +304,7 @@ def _may_change_options(path: str) -> bool:
     return path == ANYTHING or path.startswith((*PATHS, f"/etc/systemd/system/{UNIT}.service"))
 
 
-def install(site: Site, host: HostParameters | None = None) -> Step:
+def install(site: Site, host: HostParameters | None = None) -> FactStep:
     """Return the step that installs the package, in the version set in the parameters (default: any version).
 
     Without `host`, the version must suit every Docker host of the site.
@@ -324,7 +325,7 @@ def service(site: Site) -> DockerService:
     )
 
 
-def configured_service(site: Site, host: HostParameters) -> tuple[Step, ...]:
+def configured_service(site: Site, host: HostParameters) -> tuple[FactStep, ...]:
     """Return the steps that report drift, correct permissions, write a host's `settings`, and run Docker with them."""
     site = site.on(host)
     declared, daemon = site.declared(host, "docker"), service(site)
@@ -344,7 +345,7 @@ def packaged_unit(site: Site) -> PackagedUnit:
     return PackagedUnit(UNIT, site.docker.package, own=(REGISTRY_DROP_IN,), allowed=site.docker.allowed_drop_ins)
 
 
-def drift(site: Site, declared: Mapping[str, Any] | None = None) -> tuple[Step, ...]:
+def drift(site: Site, declared: Mapping[str, Any] | None = None) -> tuple[FactStep, ...]:
     """Return the steps that report edits of Docker's units and settings, and correct owners and modes of `PATHS`."""
     package, allowed = site.docker.package, site.docker.allowed_drop_ins
     return (

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
 
 from runbook.engine.change import Change
@@ -67,10 +67,10 @@ class DeclaredDockerSettings(JsonMembers):
         is irreversible if Docker has never run with the values that it replaces.
         """
         edit = super().plan_on(host, pending)
-        if edit is None or edit.content is None or ANYTHING in pending:  # only the installed Docker can be judged
+        if edit is None or edit.payload.content is None or ANYTHING in pending:  # only an installed Docker is judged
             return edit
         current = DaemonJson.of(host)
-        desired = json.loads(edit.content)
+        desired = json.loads(edit.payload.content)
         changed = [key for key in self.declared if current.content.get(key) != desired.get(key)]
         written = [key for key in changed if key in desired]
 
@@ -87,11 +87,11 @@ class DeclaredDockerSettings(JsonMembers):
         unreported = [key for key in changed if not docker.settings.reports(key)]
         if untried := DaemonJson.of(host, dict.fromkeys(changed)).due:
             reason = f"Docker has never run with the former {', '.join(untried)} of {SETTINGS}"
-            edit = replace(edit, irreversible=reason, is_secret=False)
+            edit = edit.as_irreversible(reason).keeping_copies()
         return add_cost_gates(edit, settings_to_write(current, desired, unreported))
 
     def script(self, change: Change) -> str:
-        note = f"mkdir -p {state_path()} && touch {WRITTEN} || exit 1\n" if change.content is not None else ""
+        note = f"mkdir -p {state_path()} && touch {WRITTEN} || exit 1\n" if change.payload.content is not None else ""
         return note + super().script(change)
 
 

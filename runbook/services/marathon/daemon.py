@@ -17,7 +17,7 @@ from runbook.engine.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.engine.modes import Mode
 from runbook.engine.restartable import Restartable
 from runbook.engine.results import ApplyResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import RunbookError
 from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.daemon.flags import Flags
@@ -58,7 +58,7 @@ class MarathonDaemon(Daemon):
         if upgrades_daemons(review_route(self.hosts.whole_site(), self.role), self.role):
             return self.start(upgrade=True)
 
-        def installation(host: HostParameters) -> list[Step]:
+        def installation(host: HostParameters) -> list[FactStep]:
             step = self._build_package_step(host)
             return [*saved.java(self.site), *saved.dependencies(self.site, step.package, step.version), step]
 
@@ -85,8 +85,8 @@ class MarathonDaemon(Daemon):
             self.hosts.only(*stalled).apply(start_steps, name="restart stalled instances", confirms=False)
 
     def _bind_host_flags(
-        self, start: Callable[[HostParameters, Flags], Sequence[Step]]
-    ) -> Callable[[HostParameters], Sequence[Step]]:
+        self, start: Callable[[HostParameters, Flags], Sequence[FactStep]]
+    ) -> Callable[[HostParameters], Sequence[FactStep]]:
         """Read Marathon's flags on all its hosts. Return a function that gives `start(host, flags)`, or a refusal."""
         masters = mesos_flags(MASTER, self.site)
         return steps_by_host(steps.flag_source(self.site), self.hosts, start, {"mesos_master": masters})
@@ -116,12 +116,12 @@ class MarathonDaemon(Daemon):
 
     def _build_start_steps(
         self, host: HostParameters, flags: Flags, upgrade: bool = False, awaiting: Collection[str] = ()
-    ) -> Sequence[Step]:
+    ) -> Sequence[FactStep]:
         """Return the steps that configure and start one instance, after that of its package in an upgrade or a plan.
 
         `awaiting`: the hosts whose package of Mesos is still to be replaced.
         """
-        installation: list[Step] = []
+        installation: list[FactStep] = []
         if upgrade:
             installation.append(OwnUnit(flags.source))
         if upgrade or self.hosts.mode is Mode.PLAN:  # a plan foresees the files and the start of a pending package
@@ -148,7 +148,7 @@ class MarathonDaemon(Daemon):
         yield "4.1", lambda: self.hosts.apply(lambda host: [steps.install(self.site.on(host), needs_file=False)])
         yield "4.2", lambda: self.hosts.apply(steps_by_host(source, self.hosts, start_steps))
 
-    def guard_service(self, host: HostParameters, step: Service | CommandService) -> Step:
+    def guard_service(self, host: HostParameters, step: Service | CommandService) -> FactStep:
         """Wrap `step` in the guards of Marathon's chapter, plus the check that the others can spare this host."""
         judge = steps.service(self.site, host, self.afresh)
 
@@ -158,7 +158,7 @@ class MarathonDaemon(Daemon):
 
         return JudgedStep(step, replace(judge, running=step.running, guard=guard))
 
-    def guard_package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
+    def guard_package(self, host: HostParameters, step: FactStep, name: str, version: str | None) -> FactStep:
         """Wrap `step` in the guards of Marathon's package; it is refused if it differs from the parameters."""
         declared, order = self.site.on(host).marathon, UpgradeOrder(self.site, self.role, self.afresh)
         # A judge installs nothing, so it needs no file.

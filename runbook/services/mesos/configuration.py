@@ -15,7 +15,7 @@ from collections.abc import Callable, Sequence
 from runbook.cluster.cluster import Afresh
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.services.common.daemon.addresses import connection_file, ip_of
 from runbook.services.common.daemon.configured import in_place
 from runbook.services.common.daemon.desired import declared_settings, found_settings, own_settings, seen_from
@@ -30,7 +30,6 @@ from runbook.services.mesos.flags import MASTER, SLAVE, ListFlag, flag_source, s
 from runbook.services.mesos.wrapper import LISTS
 from runbook.site import HostParameters, MesosMasterParameters, MesosSlaveParameters, Site
 from runbook.steps import Directory
-from runbook.steps.services import pending_paths
 
 
 def parameters_of(site: Site, program: str) -> MesosMasterParameters | MesosSlaveParameters:
@@ -61,7 +60,9 @@ def desired_slave(site: Site, host: HostParameters, *, docker: bool) -> DesiredS
     return own_settings({**flags, **slave_flags(site, host, docker=docker)}) | found_settings(site, host, "mesos_slave")
 
 
-def written(site: Site, edits: Sequence[Edit], flags: Flags, *files: Step, with_url: bool = True) -> tuple[Step, ...]:
+def written(
+    site: Site, edits: Sequence[Edit], flags: Flags, *files: FactStep, with_url: bool = True
+) -> tuple[FactStep, ...]:
     """Return the steps that write the `edits` of a daemon whose current settings are `flags`.
 
     `files`: steps to use instead of the default one for the path that they touch.
@@ -103,7 +104,7 @@ def daemon(
     )
 
 
-HostSettings = Callable[[HostParameters, Flags], Sequence[Step]]
+HostSettings = Callable[[HostParameters, Flags], Sequence[FactStep]]
 """A function that returns the steps for the files that a daemon on a host must have."""
 
 
@@ -124,5 +125,5 @@ def settings_in_place(
         for step in needed:
             if isinstance(step, RefusedSettings):
                 return CheckOutcome(False, step.message, hint=step.hint, final=True)
-        others = [step for step in needed if not step.touches <= pending_paths(change)]
+        others = [step for step in needed if not step.touches <= change.payload.pending]
         return in_place(cluster.hosts, host, others, f"apply {sections} first")

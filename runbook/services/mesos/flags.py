@@ -12,8 +12,8 @@ from datetime import timedelta
 from functools import partial
 
 from runbook._util.hashing import sha256
-from runbook.engine.change import Change
-from runbook.engine.fact_step import FactStep
+from runbook.engine.change import Change, ChangePayload
+from runbook.engine.step import FactStep
 from runbook.errors import UnexpectedAnswer
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
@@ -360,7 +360,9 @@ class ListFlag(FactStep):
             path = f"{self.path}/{name}"
             if name in desired:
                 content = f"{desired[name]}\n"
-                written = File(path, content).script(Change("", observed=observed, content=content.encode()))
+                written = File(path, content).script(
+                    Change("", payload=ChangePayload(observed=observed, content=content.encode()))
+                )
                 script += f"(\n{written}\n)\n"
             else:
                 unwanted.append(path)

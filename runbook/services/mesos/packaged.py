@@ -11,7 +11,7 @@ from runbook.cluster.daemon import Daemon
 from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.restartable import Restartable
 from runbook.engine.results import ApplyResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.services.common.daemon.reverting import RevertibleFlags, with_reverted
 from runbook.services.mesos import configuration
 from runbook.services.mesos.flags import flag_source
@@ -65,13 +65,13 @@ class MesosDaemon(Daemon):
         ]
         return with_reverted(self.site, members, self.role, flags)
 
-    def guard_package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
+    def guard_package(self, host: HostParameters, step: FactStep, name: str, version: str | None) -> FactStep:
         """Wrap `step` in the guards of the package of Mesos; it is refused if it differs from the parameters."""
         steps = install(self.site.on(host), UpgradeOrder(self.site, self.role, self.afresh))
         judge = next(replace(other, software=None) for other in steps if isinstance(other, MesosPackage))
         return JudgedStep(step, judge, keep_setup(judge.name), self._refuse_other_package(host, "mesos", name, version))
 
-    def _pick_service(self, steps: Sequence[Step]) -> Step:
+    def _pick_service(self, steps: Sequence[FactStep]) -> FactStep:
         """Return the service among a chapter's steps, or else the first step, which has the refusal."""
         return next((step for step in steps if isinstance(step, Service) and step.name == self.program), steps[0])
 

@@ -19,7 +19,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 
 from runbook.engine.change import Change
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.hosts.facts import HostFacts
 from runbook.services.common.daemon.drift import DaemonPaths, ForeignFlags, StrayDaemons
 from runbook.services.common.daemon.flag_directory import FlagDirectory
@@ -39,7 +39,7 @@ from runbook.steps.units import PackagedUnit
 """The role of the hosts that run each program."""
 
 
-def install(site: Site, order: UpgradeOrder | None = None) -> tuple[Step, ...]:
+def install(site: Site, order: UpgradeOrder | None = None) -> tuple[FactStep, ...]:
     """Return the steps that block the start of both services and install the package (2.1).
 
     Replacing another version is an upgrade, in the place that `order` gives it (default: that of the host's roles).
@@ -53,7 +53,7 @@ def install(site: Site, order: UpgradeOrder | None = None) -> tuple[Step, ...]:
     return BlockUnitStart(MASTER, name), BlockUnitStart(SLAVE, name), package
 
 
-def drift(site: Site, flags: Flags) -> tuple[Step, ...]:
+def drift(site: Site, flags: Flags) -> tuple[FactStep, ...]:
     """Return the steps for changes by an administrator: they report those to the unit, the flags and the processes.
 
     Two of them change the host. `DaemonPaths` corrects unsafe owners and modes. `FlagDirectory` moves leftovers of rpm
@@ -83,7 +83,7 @@ def drift(site: Site, flags: Flags) -> tuple[Step, ...]:
     )
 
 
-def stopped(kind: type[Service], program: str, consequence: str, guard: Guard | None = None) -> tuple[Step, ...]:
+def stopped(kind: type[Service], program: str, consequence: str, guard: Guard | None = None) -> tuple[FactStep, ...]:
     """Return the steps that stop and disable a program.
 
     Stopping a running program needs the gate `stop-PROGRAM`, which shows `consequence`.
@@ -99,7 +99,7 @@ def stopped(kind: type[Service], program: str, consequence: str, guard: Guard | 
     )
 
 
-def without_slave(host: HostParameters) -> tuple[Step, ...]:
+def without_slave(host: HostParameters) -> tuple[FactStep, ...]:
     """Return the steps that stop and disable mesos-slave on a host without the role; none if the host has the role.
 
     The package enables both daemons, so a master's host needs this too.

@@ -13,7 +13,7 @@ from runbook.engine.checks import NOT_ANSWERING, CheckOutcome, CheckResult
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import NOT_SELECTED, Mode
 from runbook.engine.results import ApplyResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, ServiceError
 from runbook.hosts.ssh.routes import route_note
 from runbook.run.chapter import section
@@ -198,7 +198,7 @@ class MySql(ChapterWithApps):
         if not outcome.holds:
             display(self.check(logins.CLAIM, lambda: outcome))
 
-    def _build_preparation_steps(self) -> tuple[Step, ...]:
+    def _build_preparation_steps(self) -> tuple[FactStep, ...]:
         return steps.preparation(self.site, [logins.precondition(self.site)])
 
     def _probe_prerequisites(self) -> CheckOutcome:

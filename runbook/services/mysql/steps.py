@@ -31,8 +31,7 @@ from runbook._util.wording import plural
 from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition
-from runbook.engine.fact_step import FactStep
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import ParameterError, ServiceError
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
@@ -120,7 +119,7 @@ class PasswordFile(File):
         return self.required
 
 
-def data_steps(site: Site) -> tuple[Step, ...]:
+def data_steps(site: Site) -> tuple[FactStep, ...]:
     """Return the steps of 6.1 for the data directory on `data_host`. They need no secret.
 
     There are none if the site has no MySQL, if its app is suspended, or if its data is in no directory of the host.
@@ -131,7 +130,7 @@ def data_steps(site: Site) -> tuple[Step, ...]:
     return DataDirectory(volume, mode="0700"), ContainerDirectory(volume), ClosedToOthers("MySQL's data", (volume,))
 
 
-def preparation(site: Site, required: Sequence[Precondition] = ()) -> tuple[Step, ...]:
+def preparation(site: Site, required: Sequence[Precondition] = ()) -> tuple[FactStep, ...]:
     """Return the steps for the data's host (6.1): the image, the data directory, and the passwords.
 
     `required`: what must hold before a password is written.
@@ -143,7 +142,7 @@ def preparation(site: Site, required: Sequence[Precondition] = ()) -> tuple[Step
     return image, *data_steps(site), *_build_password_steps(site, required)
 
 
-def _build_password_steps(site: Site, required: Sequence[Precondition]) -> tuple[Step, ...]:
+def _build_password_steps(site: Site, required: Sequence[Precondition]) -> tuple[FactStep, ...]:
     """Return the steps that write the password files; none if `mysql_password_files` is off. Raises SecretError."""
     if not site.improvements.mysql_password_files:
         return ()

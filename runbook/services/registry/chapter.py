@@ -16,7 +16,7 @@ from runbook.engine.checks import CheckOutcome, CheckResult
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
 from runbook.engine.results import ApplyResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import RunbookError, ServiceError
 from runbook.hosts.ssh.shell import quote
 from runbook.run.chapter import section
@@ -119,7 +119,9 @@ class RegistryChapter(ChapterWithApps):
                 return due_apps(self.site)
         return frozenset()
 
-    def _build_trust_steps(self, host: HostParameters, unused: dict[str, Trust], due: frozenset[str]) -> Sequence[Step]:
+    def _build_trust_steps(
+        self, host: HostParameters, unused: dict[str, Trust], due: frozenset[str]
+    ) -> Sequence[FactStep]:
         """Return the trust steps of one host. Take its state out of `unused`, or read the host if it is not there."""
         current = unused.pop(host.name, None) or self._read_trusts(host.name)[host.name]
         # An operation that includes this section starts no app before it.
@@ -311,7 +313,7 @@ class RegistryChapter(ChapterWithApps):
     def _read_trusts(self, *names: str) -> dict[str, Trust]:
         return trust.of(self.dockers.only(*names) if names else self.dockers, self.site.registry_address or "")
 
-    def _build_container_steps(self) -> tuple[Step, ...]:
+    def _build_container_steps(self) -> tuple[FactStep, ...]:
         """Return the steps of 7.3. If an adopted container has its own certificate files, none are written."""
         access = ClosedToOthers("the registry's data", (self.site.registry.data_dir,))
         certificate = self.certificate

@@ -32,12 +32,13 @@ from runbook.engine.checks import CheckOutcome, check
 from runbook.engine.hosts import Hosts, Output
 from runbook.engine.modes import Mode
 from runbook.engine.probes import values
-from runbook.engine.probing import plan_alone
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep, plan_alone
 from runbook.engine.targets import READ_ONLY_HINT
 from runbook.errors import ApplyFailed, RunbookError, StepFailed
 from runbook.events import Note, emit_note
 from runbook.hosts.executions.execution import MAIN
+from runbook.hosts.facts.fact import Probe
+from runbook.hosts.facts.host import HostFacts
 from runbook.hosts.facts.lines import facts
 from runbook.hosts.ssh.heartbeat import BEATING
 from runbook.hosts.ssh.shell import quote
@@ -503,7 +504,7 @@ def read_only(registry_host: Hosts) -> Iterator[None]:
 
 
 @dataclass(frozen=True)
-class RunGarbageCollector(Step):
+class RunGarbageCollector(FactStep):
     """Step that runs the garbage collector in a registry's container, if its dry run finds garbage.
 
     `approved` are the digests that may be removed (None: all). The step fails if there is other garbage.
@@ -521,14 +522,20 @@ class RunGarbageCollector(Step):
     def _command(self) -> str:
         return f"docker exec {quote(self.container)} registry garbage-collect {_UNTAGGED * self.untagged}"
 
-    def probe(self) -> str:
+    @property
+    def needed_facts(self) -> tuple[Probe]:
+        return (self._dry_run,)
+
+    @property
+    def _dry_run(self) -> Probe:
         command = f'while_printing {DEADLINE:.0f} {self._command} --dry-run "$config"'
         listing = "printf '%s\\n' \"$out\" | grep ' eligible ' || :"
-        return f"{BEATING}{_find_config(self.container)}out=$({command}) || exit 1\n{listing}\n"
+        return Probe(f"{BEATING}{_find_config(self.container)}out=$({command}) || exit 1\n{listing}\n")
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Return the change for the dry run's output, or None. Raises StepFailed for garbage not `approved`."""
-        blobs, manifests = set(_BLOB.findall(state)), set(_MANIFEST.findall(state))
+        listing = host.need(self._dry_run)
+        blobs, manifests = set(_BLOB.findall(listing)), set(_MANIFEST.findall(listing))
         if not blobs and not manifests:
             return None
         if self.approved is not None and (new := sorted((manifests | blobs) - self.approved)):

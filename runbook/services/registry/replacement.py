@@ -247,8 +247,8 @@ class RegistryContainer(ServiceContainer):
             )
         return replace(
             change,
-            content=compare_script(directory, target).encode() + (change.content or b""),
             consequence=f"{change.consequence}; {target} already has all images of {directory}",
+            payload=replace(change.payload, shell=compare_script(directory, target) + change.payload.shell),
         )
 
 

@@ -23,11 +23,11 @@ from pathlib import PurePosixPath
 import bcrypt
 
 from runbook._util.hashing import sha256
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangePayload
 from runbook.engine.diff import before_after
 from runbook.engine.modes import Mode
 from runbook.engine.restartable import DaemonReading, Restartable
-from runbook.engine.step import ANYTHING, Step
+from runbook.engine.step import ANYTHING, FactStep
 from runbook.errors import ParameterError, StepFailed
 from runbook.hosts.facts import Found, HostFacts
 from runbook.hosts.facts.containers import InspectedContainer
@@ -116,7 +116,7 @@ def container(site: Site, *, read_only: bool = False, gate: str | None = RECREAT
     )
 
 
-def container_steps(site: Site, certificate: Certificate | None) -> tuple[Step, ...]:
+def container_steps(site: Site, certificate: Certificate | None) -> tuple[FactStep, ...]:
     """Return the steps that run the registry: its files (for TLS), its container, and a restart if files changed."""
     files = _build_file_steps(site, certificate) if certificate else ()
     paths = tuple(step.path for step in files if isinstance(step, File | Htpasswd))
@@ -135,7 +135,7 @@ def keeps_own_files(site: Site, host: HostFacts) -> bool:
     return found is not None and all(mount.destination != FILES for mount in mounts(found.inspected))
 
 
-def _build_file_steps(site: Site, certificate: Certificate) -> tuple[Step, ...]:
+def _build_file_steps(site: Site, certificate: Certificate) -> tuple[FactStep, ...]:
     """Return the steps that write the certificate, the key and, if there is a user, htpasswd to `FILES`."""
     login = credentials(site)
     return (
@@ -189,14 +189,22 @@ class Htpasswd(EditedFile):
         current = "no such user" if self._find_hash(content) is None else "another password"
         differences = {} if self._has_password(content) else {self.user: (current, "password of the parameters")}
         if present is None:
-            return Change("create", before_after(differences), observed="absent", content=self._edited(content))
+            return Change(
+                "create",
+                before_after(differences),
+                payload=ChangePayload(observed="absent", content=self._edited(content)),
+            )
         if present.mode != 0o600:
             differences["mode"] = (f"{present.mode:o}", "600")
         if present.owner != "root":
             differences["owner"] = (present.owner, "root")
         if not differences:
             return None
-        return Change("edit", before_after(differences), observed=sha256(content), content=self._edited(content))
+        return Change(
+            "edit",
+            before_after(differences),
+            payload=ChangePayload(observed=sha256(content), content=self._edited(content)),
+        )
 
     def script(self, change: Change) -> str:
         return self._build_write_script(change, "0600", "root:root")
@@ -255,7 +263,7 @@ class RestartIfFilesNewer(Restartable):
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Return a gated restart if one of `paths` is newer than the container's start, or pending; else None."""
         deferred = once_docker_answers("restart if its files are newer", host, "")
-        if deferred and deferred.uncertain:
+        if deferred and deferred.review.uncertain:
             return deferred
         container = named_container(host, self.container)
         if container is None:
@@ -282,7 +290,7 @@ class RestartIfFilesNewer(Restartable):
         return Change("restart")
 
     def script(self, change: Change) -> str:
-        if change.uncertain:
+        if change.review.uncertain:
             return NO_DOCKER
         return f"docker restart {quote(self.container)} >/dev/null\n"
 
@@ -292,7 +300,7 @@ class RestartIfFilesNewer(Restartable):
 
 def trust_steps(
     site: Site, trust: Trust, mode: Mode, ca: bytes = b"", *, tasks: ExpectedTasks | None = None
-) -> Sequence[Step]:
+) -> Sequence[FactStep]:
     """Return the steps that make Docker on a host trust the site's registry.
 
     `trust` is the current state of the host, and `ca` the content of the site's CA file, for TLS. In plan mode the
@@ -316,7 +324,7 @@ def trust_steps(
     return (*package, *certificate, *_build_insecure_registry_steps(address, trust, insecure=not tls), *unused, service)
 
 
-def _build_insecure_registry_steps(address: str, trust: Trust, *, insecure: bool) -> tuple[Step, ...]:
+def _build_insecure_registry_steps(address: str, trust: Trust, *, insecure: bool) -> tuple[FactStep, ...]:
     """Return the steps that add the registry to Docker's insecure registries, or remove it if not `insecure`.
 
     The steps edit the list wherever Docker on this host reads it: on its command line or in daemon.json. Other entries
@@ -355,7 +363,7 @@ def _list_added_registries(address: str, trust: Trust, others: Sequence[str], in
     return sorted(further, key=lambda entry: entry == address)
 
 
-def _build_daemon_json_step(address: str, trust: Trust, others: Sequence[str], insecure: bool, bom: bool) -> Step:
+def _build_daemon_json_step(address: str, trust: Trust, others: Sequence[str], insecure: bool, bom: bool) -> FactStep:
     """Return the step that adds `others` to the list in daemon.json, and adds or removes `address`."""
     if insecure:
         included = tuple(others)
@@ -455,7 +463,11 @@ class DockerWithTrust(docker_steps.DockerUnit):
             return replace(change, summary="reload", actions=("reload",), gate=None, further_gates=(), consequence="")
         if planned_consequence and step.gate:
             change = replace(
-                change, foreseen_consequence=change.consequence.replace(step.consequence, planned_consequence)
+                change,
+                review=replace(
+                    change.review,
+                    foreseen_consequence=change.consequence.replace(step.consequence, planned_consequence),
+                ),
             )
         if DROPIN in pending:
             return docker.rewriting(DROPIN, change, self._is_own)

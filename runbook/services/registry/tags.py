@@ -10,7 +10,7 @@ from dataclasses import dataclass
 import pandas as pd
 
 from runbook._util.wording import first
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangePayload
 from runbook.engine.diff import before_after
 from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
@@ -116,23 +116,23 @@ class DeleteImage(ApiStep[Registry, ImageUse | None]):
                 dict.fromkeys(deleted, (state.digest, "deleted"))
                 | dict.fromkeys(broken, ("complete", "lacks a platform"))
             ),
-            observed=state.digest,
             actions=state.tags,
             gate=DELETE,
             consequence=f"{self.label}: {summary}; hosts that have pulled the image keep it",
             evidence=pd.DataFrame(rows, columns=["tag", "becomes", "digest", "bytes"]).astype({"bytes": "Int64"}),
+            payload=ChangePayload(observed=state.digest),
         )
 
     def apply(self, client: Registry, change: Change) -> None:
-        client.delete(self.repository, change.observed)
+        client.delete(self.repository, change.payload.observed)
 
     def verify(self, client: Registry, change: Change | None, applied: object) -> None:
         """Raise StepFailed if the registry still has the deleted digest or one of its tags."""
         if change is None:
             return
         left = [tag for tag in client.tags(self.repository, missing_ok=True) if tag in change.actions]
-        if client.find_digest(self.repository, change.observed) is not None:
-            left.append(change.observed)
+        if client.find_digest(self.repository, change.payload.observed) is not None:
+            left.append(change.payload.observed)
         if left:
             raise StepFailed(
                 f"{self.label}: the registry accepted the deletion but still has {', '.join(left)}",
@@ -181,14 +181,14 @@ class TagImage(ApiStep[Registry, TagState]):
         return Change(
             summary,
             before_after({self._target: (current or "absent", image)}),
-            observed=image,
             gate=RETAG,
             consequence=f"{self.label}: {summary}",
             evidence=pd.DataFrame(
                 [(self._target, current or "absent", image)], columns=["tag", "refers to", "will refer to"]
             ),
+            payload=ChangePayload(observed=image),
         )
 
     def apply(self, client: Registry, change: Change) -> None:
         to = None if self.to == self.repository else self.to
-        client.retag(self.repository, change.observed, self.tag, to=to)
+        client.retag(self.repository, change.payload.observed, self.tag, to=to)

@@ -18,7 +18,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from runbook.engine.change import Change
-from runbook.engine.fact_step import FactStep
 from runbook.engine.step import check_path
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
@@ -244,7 +243,7 @@ def _matches_selector(selector: str) -> bool:
 
 
 @dataclass(frozen=True)
-class RuleOrder(FactStep, ReportOnlyStep):
+class RuleOrder(ReportOnlyStep):
     """rsyslog includes the file `config`, and no earlier rule discards the lines of `programs`.
 
     The step only reports differences; it changes nothing.

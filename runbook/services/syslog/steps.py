@@ -18,7 +18,7 @@ from runbook.engine.active_checks import ActiveCheck
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import Hosts, Output
 from runbook.engine.probes import values
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import ParameterError
 from runbook.hosts.ssh.shell import quote
 from runbook.services.common.logs import DELIVERY_CHECK
@@ -48,7 +48,7 @@ def programs_of(site: Site) -> tuple[str, ...]:
     return tuple(dict.fromkeys((*names, site.mesos.slave_program))) if "mesos-slave" in names else names
 
 
-def steps(site: Site) -> tuple[Step, ...]:
+def steps(site: Site) -> tuple[FactStep, ...]:
     """Return the steps that write the rules and the rotation, and make rsyslog load the rules.
 
     rsyslog restarts only if the rules changed after its start. Raises ParameterError if the path of the log directory

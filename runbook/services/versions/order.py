@@ -152,7 +152,7 @@ class UpgradeOrder:
         """Return what must hold before `change` of the daemon on `host`. A start activates the installed package."""
         fits = Precondition(f"the version on {host} fits the cluster", partial(self._for_host(host)._check_start, host))
         conditions = []
-        if starts(change) and not change.is_rollback:
+        if starts(change) and not change.undo.is_rollback:
             conditions.append(fits)
         if self.then:
             conditions.extend(self.then(host, change))

@@ -55,7 +55,7 @@ def keep_setup(package: str) -> str:
 
 def gated(change: Change, hop: Hop, effect: str) -> Change:
     """Return the change of a package behind the gate `upgrade`. `effect`: what it does to the daemons."""
-    change = replace(change, irreversible="the former package is not kept")
+    change = change.as_irreversible("the former package is not kept")
     return change.with_gate(UPGRADE, "; ".join([f"{hop}: {effect}", *hop.notes]))
 
 
@@ -121,7 +121,7 @@ class MarathonPackage(Rpm):
             return change
         if self.sha256 == UNKNOWN_SHA256:  # only `verify` gets here: the chapter refuses the other modes
             summary = f"install {self.package} {self.version}, once its RPM file is provided"
-            change = replace(change, summary=summary, uploads=())
+            change = replace(change, summary=summary, payload=replace(change.payload, uploads=()))
         hop = Hop(Component.MARATHON, installed_version(host, self.package), self.version)
         require_hop(hop.component, hop.current, hop.desired)
         refuse(conflict(hop.component, hop.desired, {Component.MESOS: self.order.site.on(host.name).mesos.version}))

@@ -13,8 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
 from runbook.engine.change import Change
-from runbook.engine.fact_step import FactStep
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
@@ -147,11 +146,11 @@ class _StartAtBoot(FactStep):
         return f"systemctl daemon-reload && systemctl {self._action} {UNIT}\n"
 
 
-def enabled() -> Step:
+def enabled() -> FactStep:
     """Return the step that makes systemd start the unit at boot."""
     return _StartAtBoot(enabled=True)
 
 
-def disabled() -> Step:
+def disabled() -> FactStep:
     """Return the step that keeps systemd from starting the unit at boot."""
     return _StartAtBoot(enabled=False)

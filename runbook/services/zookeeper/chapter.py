@@ -15,7 +15,7 @@ from runbook.engine.first_pass import FreshFactsNeeded
 from runbook.engine.hosts import DEADLINE, UPLOAD_DEADLINE, Hosts
 from runbook.engine.modes import Mode
 from runbook.engine.results import ApplyResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import ApplyFailed, CheckFailed, DriftFound
 from runbook.events import Note, emit_note
 from runbook.hosts.facts import HostFacts, Unknown
@@ -118,7 +118,7 @@ class ZooKeeper(Chapter):
         steps = partial(settings, self.site, defers=defers)
         return self._members.apply(steps, name="zoo.cfg", read_by=self._list_daemon_steps)
 
-    def _list_daemon_steps(self, host: HostParameters) -> list[Step]:
+    def _list_daemon_steps(self, host: HostParameters) -> list[FactStep]:
         return [ZooKeeperDaemon(self._members).service(host)]
 
     @section("2.2.2 foreign", "Foreign settings")

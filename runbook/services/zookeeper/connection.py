@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from runbook.cluster.daemon import daemon_of
 from runbook.engine.hosts import Hosts
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.hosts.facts import FactUnknown, Unknown
 from runbook.hosts.facts.files import text_of
 from runbook.services.common.daemon.addresses import connection_file
@@ -18,7 +18,7 @@ from runbook.site import HostParameters, Role
 _READERS: tuple[Role, ...] = ("mesos_master", "mesos_slave", "marathon")
 
 
-def connection_steps(hosts: Hosts) -> tuple[Step, ...]:
+def connection_steps(hosts: Hosts) -> tuple[FactStep, ...]:
     """Read the hosts; return the steps that write the file, or a failing one if a daemon uses another znode."""
     site, urls = hosts.site, hosts.examine(lambda host: text_of(host, ZK_FILE) or "")
     if not any(_may_name_other_znode(urls[host.name], site.mesos_zk, host) for host in hosts):
@@ -33,7 +33,7 @@ def connection_steps(hosts: Hosts) -> tuple[Step, ...]:
     return connection_file(site)
 
 
-def readers(hosts: Hosts, host: HostParameters) -> list[Step]:
+def readers(hosts: Hosts, host: HostParameters) -> list[FactStep]:
     """Return the steps of the daemons that read the file on a host."""
     return [daemon_of(role, hosts).service(host) for role in _READERS if role in host.roles]
 

@@ -14,7 +14,7 @@ from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
 from runbook.engine.restartable import Restartable
 from runbook.engine.results import ApplyResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.hosts.facts import HostFacts
 from runbook.services.common.daemon.first_start import holds_on_all
 from runbook.services.common.daemon.refusals import RefusedSettings
@@ -72,10 +72,10 @@ class ZooKeeperDaemon(Daemon):
         """A member may have no unit. `pid_of` is among the `functions` of its service."""
         return "$(pid_of)", 'kill -s "$1" "$(pid_of)"'
 
-    def guard_service(self, host: HostParameters, step: Service | CommandService) -> Step:
+    def guard_service(self, host: HostParameters, step: Service | CommandService) -> FactStep:
         return JudgedStep(step, replace(service(self.site.on(host), afresh=self.afresh), running=step.running))
 
-    def guard_package(self, host: HostParameters, step: Step, name: str, version: str | None) -> Step:
+    def guard_package(self, host: HostParameters, step: FactStep, name: str, version: str | None) -> FactStep:
         return JudgedStep(step, service(self.site.on(host), afresh=self.afresh), refusal=self._refuse_pattern(name))
 
     def can_spare(self, host: HostParameters) -> CheckOutcome:
@@ -103,7 +103,7 @@ class ZooKeeperDaemon(Daemon):
         """Return stopped members first, then followers, then the leader, so that there is only one election."""
         return ensemble_of(self.site, self.before).order(hosts)
 
-    def _list_start_steps(self, host: HostParameters) -> list[Step]:
+    def _list_start_steps(self, host: HostParameters) -> list[FactStep]:
         """Return the steps that write the settings of a member, and start or restart it if it needs that."""
         member = self._read_member(host)
         if member is not None and member.problem:  # its process could not be compared with its files
@@ -122,7 +122,7 @@ class ZooKeeperDaemon(Daemon):
         self._planned.add(host.name)
         return self.before.get(host.name)
 
-    def _list_file_steps(self, host: HostParameters, member: RunningMember | None) -> Sequence[Step]:
+    def _list_file_steps(self, host: HostParameters, member: RunningMember | None) -> Sequence[FactStep]:
         """Return the steps for myid and zoo.cfg in a plan; in an apply, zoo.cfg's only if declared settings differ."""
         if self.hosts.mode is Mode.PLAN:  # it also shows the restarts that its changes to myid and zoo.cfg will need
             return *identity(self.site, host), *settings(self.site, host)

@@ -22,7 +22,7 @@ from runbook.services.zookeeper.running import (
 )
 from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_on
-from runbook.steps.services import interrupts, pending_paths
+from runbook.steps.services import interrupts
 
 FILES_FIRST = "first apply section"
 """The beginning of the hint for a member that lacks what an earlier section writes. That needs no diagnosis."""
@@ -48,13 +48,13 @@ class MemberGuard:
         no_deployment = [
             replace(claim, probe=self._check_no_deployment) for claim in before_interruption(self.site, change)
         ]
-        if change.is_rollback:  # it keeps the id and the members
+        if change.undo.is_rollback:  # it keeps the id and the members
             return (replace(spared, probe=lambda: self._can_roll_back(host)),)
         if not starts:
             return *no_deployment, spared
         if interrupts(change):
             spared = replace(spared, probe=lambda: self._can_restart(host))
-        member = Precondition(f"{host} may run as a member", lambda: self.may_run(host, pending_paths(change)))
+        member = Precondition(f"{host} may run as a member", lambda: self.may_run(host, change.payload.pending))
         return *no_deployment, member, spared
 
     def _can_roll_back(self, host: str) -> CheckOutcome:

@@ -10,10 +10,9 @@ from dataclasses import dataclass, field
 from functools import partial
 
 from runbook.cluster.cluster import Cluster
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangePayload
 from runbook.engine.checks import CheckOutcome, Precondition
-from runbook.engine.fact_step import FactStep
-from runbook.engine.step import ANYTHING, Step
+from runbook.engine.step import ANYTHING, FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import HostFacts
@@ -120,12 +119,13 @@ class Installation(FactStep):
         uploads = () if host.value(FileDigest(upload.remote)) == upload.sha256 else (upload,)
         summary = f"{'upload and ' if uploads else ''}install {upload.local.name}"
         diff = f"+{self.site.zookeeper.home}: {upload.local.name}\n"
-        return Change(summary, diff, observed=version, uploads=uploads)
+        return Change(summary, diff, payload=ChangePayload(observed=version, uploads=uploads))
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         return [
             Precondition(
-                "the archive has the version of the ensemble", partial(self._check_same_minor_version, change.observed)
+                "the archive has the version of the ensemble",
+                partial(self._check_same_minor_version, change.payload.observed),
             )
         ]
 
@@ -207,7 +207,7 @@ def is_declared(site: Site) -> bool:
     return site.zookeeper.artifact in site.artifacts
 
 
-def installation(site: Site) -> tuple[Step, ...]:
+def installation(site: Site) -> tuple[FactStep, ...]:
     """Return the steps that install ZooKeeper, and the Java of `software`; none without an archive of ZooKeeper."""
     if not is_declared(site):
         return ()

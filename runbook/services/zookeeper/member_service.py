@@ -258,12 +258,12 @@ class ManagedMember(MemberService):
         zookeeper = self.site.zookeeper
         text = _CHOOSE_UNIT + super()._prepare(change) + _INHERIT
         kept = quote(state_path("zookeeper-variables"))
-        if change.is_rollback:
+        if change.undo.is_rollback:
             return f"{text}inherited=\n{_FORMER_VARIABLES.format(kept=kept)}"
-        text += f"inherited={quote((change.content or b'').decode())}\n"
-        if change.is_revocable and "stop" in change.actions:
+        text += f"inherited={quote(change.payload.shell)}\n"
+        if change.undo.is_revocable and "stop" in change.actions:
             text += _KEEP_VARIABLES.format(kept=kept)
-        elif change.is_revocable:
+        elif change.undo.is_revocable:
             text += _FORMER_VARIABLES.format(kept=kept)
         if zookeeper.start_at_boot:
             text += f"! has_own_unit || unit={UNIT}\n"

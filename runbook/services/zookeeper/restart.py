@@ -134,7 +134,7 @@ class MemberRestart:
         """
         if self.inherited:
             note = f" kept from the process: {', '.join(self.inherited)}\n"
-            restart = replace(restart, diff=restart.diff + note, content=self.exports.encode())
+            restart = replace(restart, diff=restart.diff + note, payload=replace(restart.payload, shell=self.exports))
         waiting = [*edited, *(f"{setting} gets another value" for setting in self.changed)]
         return add_foreign_gate(restart, waiting, f"the restart activates changes by others: {'; '.join(waiting)}")
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.change import Change
 from runbook.engine.diff import Differences
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import PathStatus
@@ -62,11 +62,11 @@ class MyId(File):
             step = replace(step, owner=str(file.uid), group=str(file.gid))
         change = super(MyId, step).plan_on(host, pending)
         if change is not None and (file.content or b"").strip() != desired:
-            return replace(change, irreversible="the member's id changes", is_secret=False)
+            return change.as_irreversible("the member's id changes").keeping_copies()
         return change
 
 
-def identity(site: Site, host: HostParameters) -> tuple[Step, ...]:
+def identity(site: Site, host: HostParameters) -> tuple[FactStep, ...]:
     """Return the step that writes the member's id to `myid` in dataDir (2.2.1).
 
     The 2016 guide writes it to a directory that ZooKeeper does not read.
@@ -110,7 +110,7 @@ class MemberPaths(SafePaths):
 
 def settings(
     site: Site, host: HostParameters | None = None, former: HostParameters | None = None, *, defers: bool = False
-) -> tuple[Step, ...]:
+) -> tuple[FactStep, ...]:
     """Return the steps that write zoo.cfg (2.2.2), and correct the owners and modes of ZooKeeper's paths.
 
     `peerType` and the `settings` of one member need `host`. `former` is a member that has left.
@@ -186,7 +186,7 @@ def service(
     )
 
 
-def with_unit(site: Site, daemon: MemberService) -> tuple[Step, ...]:
+def with_unit(site: Site, daemon: MemberService) -> tuple[FactStep, ...]:
     """Return the step of a daemon and, with `zookeeper.start_at_boot`, those of its unit.
 
     The unit is enabled only after it has started the member.

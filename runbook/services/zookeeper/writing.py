@@ -143,8 +143,12 @@ class Settings(EditedFile):
     def _plan_edit(self, host: HostFacts, pending: frozenset[str], config: ZooCfg) -> Change | None:
         """Plan the edit of the file. A change of members is irreversible: a rollback could split the ensemble."""
         edit = super().plan_on(host, pending)
-        if edit is not None and edit.content is not None and ZooCfg.parse(edit.content).servers != config.servers:
-            return replace(edit, irreversible="the list of members changes", is_secret=False)
+        if (
+            edit is not None
+            and edit.payload.content is not None
+            and ZooCfg.parse(edit.payload.content).servers != config.servers
+        ):
+            return edit.as_irreversible("the list of members changes").keeping_copies()
         return edit
 
     def _find_equivalent_data_dir(self, value: str | None, files: ConfigFiles) -> frozenset[str]:

@@ -14,8 +14,7 @@ from pathlib import Path
 
 from runbook.engine.applying.fetching import script_of
 from runbook.engine.change import Change
-from runbook.engine.probing import ProbedState
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import Fetched
 from runbook.hosts.facts.host import FactBatch
@@ -87,13 +86,11 @@ class LocalHost:
         reader.feed("err", done.stderr.decode("utf-8", "backslashreplace"))
         return reader.close().frames
 
-    def probe(self, step: Step) -> str:
-        """Return the state that the step's probe prints."""
-        frame = self.run(Piece("probe", step.probe(), short=True))["probe"]
+    def probe(self, step: FactStep) -> HostFacts:
+        """Return a reading with the facts of the step."""
         host = self.facts()
         host.load(step.needed_facts)
-        assert (frame.status, frame.err) == (0, ""), frame
-        return ProbedState(frame.out, host)
+        return host
 
     def facts(self) -> HostFacts:
         """Begin a reading of this machine."""
@@ -104,15 +101,15 @@ class LocalHost:
 
         return HostFacts(lambda batches: {batch: fetch(batch) for batch in batches})
 
-    def plan(self, step: Step) -> Change | None:
+    def plan(self, step: FactStep) -> Change | None:
         """Return what the step would change now."""
-        return step.plan(self.probe(step))
+        return step.plan_on(self.probe(step), frozenset())
 
-    def make(self, step: Step, change: Change) -> Frame:
+    def make(self, step: FactStep, change: Change) -> Frame:
         """Run the script of a change."""
         return self.run(Piece("change", step.script(change)))["change"]
 
-    def apply(self, step: Step) -> Change | None:
+    def apply(self, step: FactStep) -> Change | None:
         """Bring the host to the step's desired state, check that it is reached, and return the change."""
         change = self.plan(step)
         if change is not None:

@@ -29,18 +29,19 @@ import runbook
 from runbook._util.hashing import sha256
 from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.applying.fetching import script_of
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangePayload, ChangeReview, ChangeUndo
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
 from runbook.engine.probes import timed
 from runbook.engine.restartable import DaemonReading
 from runbook.engine.restarting.rollback import FormerDaemon
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.engine.undo import host_note
 from runbook.engine.undo.former_files import FormerFile, KeptFile, keeping
 from runbook.engine.undo.life_cycle import HostUndo
 from runbook.hosts.facts import Fact
 from runbook.hosts.facts.containers import ContainerDetails
+from runbook.hosts.facts.fact import Probe
 from runbook.hosts.facts.host import FactBatch
 from runbook.hosts.facts.packages import ProvidedVersions, Providers
 from runbook.hosts.facts.processes import ProcessDetails
@@ -199,7 +200,7 @@ def _trusts() -> Iterator[Trust]:
     yield Trust(problem="no answer")
 
 
-def steps_of(site: Site) -> Iterator[Step]:
+def steps_of(site: Site) -> Iterator[FactStep]:
     """Return the steps of all chapters for all hosts of a site."""
     certificate = Certificate(b"chain", b"key", b"ca") if site.registry.security == "tls" else None
     tls = certificate is not None
@@ -271,14 +272,16 @@ def steps_of(site: Site) -> Iterator[Step]:
 
 
 ABSENT, PRESENT = "absent", sha256(b"as it was")
-WRITES = tuple(Change("", content=b"content\n", observed=observed) for observed in (ABSENT, PRESENT))
+WRITES = tuple(
+    Change("", payload=ChangePayload(content=b"content\n", observed=observed)) for observed in (ABSENT, PRESENT)
+)
 
 
 def _container(*actions: str) -> Change:
-    return Change("", observed=ID, actions=actions)
+    return Change("", actions=actions, payload=ChangePayload(observed=ID))
 
 
-CHANGES: Mapping[type[Step], tuple[Change, ...]] = {
+CHANGES: Mapping[type[FactStep], tuple[Change, ...]] = {
     steps.File: WRITES,
     JudgedStep: (Change("", actions=("restart",)),),
     FormerFile: (Change("put back"),),
@@ -286,7 +289,11 @@ CHANGES: Mapping[type[Step], tuple[Change, ...]] = {
     steps.EditedFile: WRITES,
     steps.Absent: (Change("remove"),),
     steps.Directory: (Change("create"),),
-    Package: (Change("install"), Change("install", chosen="1.0-1"), Change("replace", gate="upgrade")),
+    Package: (
+        Change("install"),
+        Change("install", review=ChangeReview(chosen="1.0-1")),
+        Change("replace", gate="upgrade"),
+    ),
     Rpm: (Change("", actions=("install",)), Change("", actions=("replace",))),
     Service: tuple(
         Change("", actions=actions)
@@ -312,10 +319,10 @@ CHANGES: Mapping[type[Step], tuple[Change, ...]] = {
     AllowUnitStart: (Change(""),),
     FlagDirectory: (Change("", actions=("quorum.rpmnew", "it's one")),),
     ListFlag: (
-        Change("remove, or write", observed=PRESENT, content=b"content\n"),
+        Change("remove, or write", payload=ChangePayload(observed=PRESENT, content=b"content\n")),
         Change("", actions=(f"{PRESENT} ports", "absent cpus", f"{PRESENT} it's one")),
     ),
-    ResetSlaveMetadata: (Change("", observed="1-S0"),),
+    ResetSlaveMetadata: (Change("", payload=ChangePayload(observed="1-S0")),),
     EndSlaveTasks: (Change("", actions=("12:1-S0", "mesos-1-S0.a")),),
     EndLeftoverTasks: (
         Change("", actions=("12:1-S0", "mesos-1-S0.x")),
@@ -333,7 +340,7 @@ CHANGES: Mapping[type[Step], tuple[Change, ...]] = {
 """The changes of each kind of steps that lead to different scripts."""
 
 
-def changes_of(step: Step) -> Iterator[Change]:
+def changes_of(step: FactStep) -> Iterator[Change]:
     """Return the changes that this step can have. Raises LookupError for a kind without an entry in CHANGES."""
     for kind in type(step).__mro__:
         if kind in CHANGES:
@@ -342,7 +349,7 @@ def changes_of(step: Step) -> Iterator[Change]:
     else:
         raise LookupError(f"{type(step).__name__} has no entry in CHANGES: write which changes it can have")
     if type(step).script is steps.File.script:
-        yield Change("set mode and owner", observed=PRESENT)
+        yield Change("set mode and owner", payload=ChangePayload(observed=PRESENT))
 
 
 # questions
@@ -477,7 +484,7 @@ def collecting(site: Site) -> str:
     return commands + gathering.script(sources, settings, 20, 1000)
 
 
-def saved_steps() -> list[Step]:
+def saved_steps() -> list[FactStep]:
     """Return the steps that only a site with the parameter `software` has."""
     with TemporaryDirectory() as directory:
         saved = site(("software: null", f"software: {write_software(Path(directory), 'shop:latest')}"))
@@ -500,12 +507,13 @@ def _of_software() -> Iterator[tuple[str, str]]:
     yield "software: image", software_archives.image_script(software_inventory.UsedImage(f"sha256:{ID}", "x:1"))
     upload = Upload(Path("/srv/a.rpm"), "0" * 64, artifact_path("0" * 64, "a.rpm"))
     for step in saved_steps():
-        yield f"software: probe of {step.label}", question(step.probe())
-        yield f"software: change of {step.label}", step.script(Change("", actions=("load",), uploads=(upload,)))
+        yield (
+            f"software: change of {step.label}",
+            step.script(Change("", actions=("load",), payload=ChangePayload(uploads=(upload,)))),
+        )
     with TemporaryDirectory() as directory:
         software = write_demanding_package(write_software(Path(directory)))
         demanding = Dependencies("mesos", software, ("packages/subversion.rpm",))
-        yield "software: probe of exact requirements", question(demanding.probe())
         yield (
             "software: change with omitted settings",
             demanding.script(ModelHost(given={Providers: (), ProvidedVersions: None}).plan(demanding) or Change("")),
@@ -515,16 +523,18 @@ def _of_software() -> Iterator[tuple[str, str]]:
 def _of_rollback(site: Site) -> Mapping[str, str]:
     """Return the scripts that keep a way back, and those that take it."""
     member, container = zookeeper.service(site), registry_steps.container(site)
-    restart = Change("", actions=("stop", "start"), is_revocable=True)
-    back = Change("", actions=("start",), content=b"user=root\nunit=''\n", is_rollback=True)
+    restart = Change("", actions=("stop", "start"), undo=ChangeUndo(is_revocable=True))
+    back = Change("", actions=("start",), payload=ChangePayload(shell="user=root\nunit=''\n")).as_rollback()
     return {
         "note of a host": host_note.writing(HostUndo(), is_damaged=True).text,
         "change that keeps its file": keeping([KEPT], steps.File(KEPT.path, "x").script(WRITES[0])),
         "revocable restart of ZooKeeper": member.script(restart),
         "revocable start of ZooKeeper": member.script(replace(restart, actions=("start",))),
         "rollback of ZooKeeper": member.script(back),
-        "revocable replacement of a container": container.script(replace(_container("replace"), is_revocable=True)),
-        "rollback of a container": container.script(replace(return_of(FORMER, "registry"), is_rollback=True)),
+        "revocable replacement of a container": container.script(
+            replace(_container("replace"), undo=ChangeUndo(is_revocable=True))
+        ),
+        "rollback of a container": container.script(return_of(FORMER, "registry").as_rollback()),
         "removal of a former container": container.discard_script(FORMER),
     }
 
@@ -582,9 +592,10 @@ def collected() -> dict[str, str]:
     for name, changes in VARIANTS.items():
         parameters = site(*changes)
         for step in steps_of(parameters):
-            made[f"{name}: probe of {type(step).__name__}: {step.label}"] = question(step.probe())
+            for probe in (fact for fact in step.needed_facts if isinstance(fact, Probe)):
+                made[f"{name}: probe of {type(step).__name__}: {step.label}"] = question(probe.text)
             for change in changes_of(step):
-                what = " ".join(change.actions) or f"{change.summary} {change.observed[:12]}".strip()
+                what = " ".join(change.actions) or f"{change.summary} {change.payload.observed[:12]}".strip()
                 made[f"{name}: {what} of {type(step).__name__}: {step.label}"] = step.script(change)
         for where, make in questions(parameters).items():
             made[f"{name}: question of {where}"] = question(make())
@@ -607,9 +618,6 @@ def collected() -> dict[str, str]:
     contained = DaemonContainer("zookeeper", "zk", ContainerDetails({"Image": ID, "Mounts": mounts}), member)
     made["scratch ZooKeeper in a container"] = scratch_zookeeper.container_script(contained, 20000)
     made["input of a script"] = KEEP_INPUT + TAKE_INPUT
-    with patch("runbook.steps.images.archived", return_value={"a:1": ID, "b:1": ID}):
-        image = Image("a:1", Path("a.tar"), "0" * 64, guard=lambda change, tags: change)
-        made["probe of an archive with two tags"] = question(image.probe())
     made["connection from a container"] = vantage.connection_script(7, "192.0.2.1", 3306)
     made["sudo"] = SUDO_TEXT
     made["lock of the cluster"] = host_lock.build_script(Holder("ann@desk", "record", 1, "then"), MARKER)
@@ -638,13 +646,13 @@ def modules() -> Mapping[str, ast.Module]:
     }
 
 
-def kinds(base: type = Step) -> set[Any]:
+def kinds(base: type = FactStep) -> set[Any]:
     """Return every class of steps, or of another base, that is not abstract."""
     ours = {f"runbook.{name}" for name in modules()} - {"runbook.__init__"}  # `runbook.own` may have a user's steps
     for name in sorted(ours):
         importlib.import_module(name)
 
-    def below(kind: type[Step]) -> Iterator[type[Step]]:
+    def below(kind: type[FactStep]) -> Iterator[type[FactStep]]:
         for subclass in kind.__subclasses__():
             yield subclass
             yield from below(subclass)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.services.common.daemon.desired import seen_from
 from runbook.services.common.daemon.flag_source import Edit, FlagSource
 from runbook.services.common.daemon.flags import Flags
@@ -40,10 +40,10 @@ def written(site: Site, flags: Flags) -> dict[str, str | None]:
     return {edit.name: edit.value for edit in edits(site, flags)}
 
 
-def settings(site: Site, flags: Flags) -> tuple[Step, ...]:
+def settings(site: Site, flags: Flags) -> tuple[FactStep, ...]:
     """The steps that write them, or the refusal. For a master, only flags with parameters of their own."""
 
-    def steps() -> tuple[Step, ...]:
+    def steps() -> tuple[FactStep, ...]:
         if flags.source.unit == MASTER:
             return master_steps.master_settings(site, flags.host or site.hosts[0], flags)
         write = configuration.written if flags.source.unit == SLAVE else marathon.written
@@ -52,5 +52,5 @@ def settings(site: Site, flags: Flags) -> tuple[Step, ...]:
     return unless_refused(flags, steps)
 
 
-def first_settings(site: Site, unit: str, host: HostParameters | None = None) -> tuple[Step, ...]:
+def first_settings(site: Site, unit: str, host: HostParameters | None = None) -> tuple[FactStep, ...]:
     return settings(site, new(site, unit, host))

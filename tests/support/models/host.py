@@ -10,8 +10,7 @@ from typing import Any
 import pytest
 
 from runbook.engine.change import Change
-from runbook.engine.probing import ProbedState, plan_step
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.hosts.facts import Found, HostFacts, Missing, Unknown
 from runbook.hosts.facts.containers import AllContainers, RunningContainers
 from runbook.hosts.facts.fact import AnyFact, FactAnswer
@@ -125,13 +124,9 @@ class ModelHost:
         """Begin a reading."""
         return _Reading(self)
 
-    def state(self, output: str = "") -> ProbedState:
-        """Return the state for a step. `output`: what its probe prints, if it has one."""
-        return ProbedState(output, self.facts())
-
-    def plan(self, step: Step, *pending: str) -> Change | None:
+    def plan(self, step: FactStep, *pending: str) -> Change | None:
         """Return what a step would change."""
-        return plan_step(step, self.facts(), frozenset(pending))
+        return step.plan_on(self.facts(), frozenset(pending))
 
     def answer(self, fact: AnyFact) -> FactAnswer[Any]:
         """Return the answer to a fact. Raises NotImplementedError for one that must be `given`."""
@@ -232,6 +227,8 @@ class _Reading(HostFacts):
         return []
 
     def __getitem__(self, fact: AnyFact) -> FactAnswer[Any]:
+        if fact in self._answers:  # a probe, which the engine has run
+            return self._answers[fact]
         return self._model.answer(fact)
 
 

@@ -71,7 +71,7 @@ def stop_of_member(afresh: Afresh) -> Probe:
 
 
 def rollback_of_master(afresh: Afresh) -> Probe:
-    change = Change("", actions=("restart",), is_rollback=True)
+    change = Change("", actions=("restart",)).as_rollback()
     return MasterGuard(SITE, lambda *_: (), afresh)("node2", change)[-1].probe
 
 

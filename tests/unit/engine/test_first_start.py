@@ -31,8 +31,8 @@ class Meeting(Restart):
 
 
 class Stop(Restart):
-    def plan(self, state, pending=frozenset()):
-        change = super().plan(state, pending)
+    def plan_on(self, host, pending):
+        change = super().plan_on(host, pending)
         return change and replace(change, actions=("stop",))
 
 

@@ -34,8 +34,8 @@ Make = Callable[..., object]
 class OnHost(Command):
     planned: Change | None = None
 
-    def plan(self, state, pending=frozenset()):
-        return super().plan(state, pending) and self.planned
+    def plan_on(self, host, pending):
+        return super().plan_on(host, pending) and self.planned
 
     def reviewed(self, change):
         return change.additions

@@ -22,9 +22,11 @@ from runbook.engine.choices import Choices
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode, Status
 from runbook.engine.results import ApplyResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.engine.targets import Limit, Targets
 from runbook.errors import ApplyFailed, AuthenticationRefused, CheckFailed, GateRefused, RecordError
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import Probe
 from runbook.hosts.facts.paths import LARGEST
 from runbook.hosts.ssh import session
 from runbook.records.history import History
@@ -70,7 +72,7 @@ def failure(call: Callable[[], object]) -> tuple[ApplyFailed, dict[str, list[Sta
     return failed.value, statuses(failed.value.result)
 
 
-def file_on(fleet: Fleet, content: str = "a\n", name: str = "file") -> Callable[[HostParameters], list[Step]]:
+def file_on(fleet: Fleet, content: str = "a\n", name: str = "file") -> Callable[[HostParameters], list[FactStep]]:
     return lambda host: [File(str(fleet.home(host) / name), content, **MINE)]
 
 
@@ -190,8 +192,13 @@ class Refused(File):
 class Unreadable(File):
     """Its probe fails once the file exists."""
 
-    def probe(self):
-        return f"[ ! -e {self.path} ] || exit 3\n{super().probe()}"
+    @property
+    def needed_facts(self):
+        return (Probe(f"[ ! -e {self.path} ] || exit 3"), *super().needed_facts)
+
+    def plan_on(self, host, pending):
+        host.need(self.needed_facts[0])
+        return super().plan_on(host, pending)
 
 
 @pytest.mark.parametrize("kind", [Undone, Unreadable])
@@ -231,7 +238,7 @@ def test_a_failed_step_ends_its_host(fleet: Fleet) -> None:
         (Command("idle", "echo still so; false", "true"), ["still does not show the desired state", "-still so"]),
     ],
 )
-def test_a_change_that_fails_or_has_no_effect_is_a_failure(fleet: Fleet, step: Step, messages: list[str]) -> None:
+def test_a_change_that_fails_or_has_no_effect_is_a_failure(fleet: Fleet, step: FactStep, messages: list[str]) -> None:
     with fleet.hosts() as hosts:
         error, _ = failure(lambda: hosts.only("node1").apply([step]))
     assert all(message in error.message for message in messages)
@@ -240,8 +247,7 @@ def test_a_change_that_fails_or_has_no_effect_is_a_failure(fleet: Fleet, step: S
 class WithoutState(Command):
     """A step whose probe fails."""
 
-    def probe(self) -> str:
-        return "echo 'cannot open it' >&2; exit 5"
+    _probe = Probe("echo 'cannot open it' >&2; exit 5")
 
 
 @pytest.mark.parametrize("mode", list(Mode))
@@ -262,10 +268,10 @@ def test_a_state_that_is_unusable_or_unknown_fails_only_its_step(fleet: Fleet, m
 
 def test_a_bug_in_a_step_is_raised_before_anything_is_changed(fleet: Fleet) -> None:
     class Wrong(Command):
-        def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
+        def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
             raise ZeroDivisionError
 
-    def steps(host: HostParameters) -> list[Step]:
+    def steps(host: HostParameters) -> list[FactStep]:
         return [Wrong("a", "true", "true")] if host.name == "node2" else [once("a")]
 
     with fleet.hosts() as hosts, pytest.raises(ZeroDivisionError):
@@ -457,7 +463,7 @@ def test_rolling_asks_about_all_hosts_and_changes_the_selected(fleet: Fleet, ens
 
 @pytest.mark.parametrize(("errors", "changed"), [("0", [0, 0]), ("33%", [0, 0]), ("1", [1, 1]), ("", [1, 1])])
 def test_further_hosts_are_not_started_after_too_many_errors(fleet: Fleet, errors: str, changed: list[int]) -> None:
-    def steps(host: HostParameters) -> list[Step]:
+    def steps(host: HostParameters) -> list[FactStep]:
         return [once("a", "exit 1" if host.name == "node1" else ":")]
 
     with fleet.hosts() as every:
@@ -489,7 +495,7 @@ def packages(fleet: Fleet) -> Fleet:
     return fleet
 
 
-def with_package(fleet: Fleet) -> list[Step]:
+def with_package(fleet: Fleet) -> list[FactStep]:
     home = fleet["node1"].home
     return [
         File(f"{home}/before", "a\n", **MINE),
@@ -727,7 +733,7 @@ def test_an_approved_change_is_made(fleet: Fleet, emitted: list[events.Event], a
 
 
 def test_a_refused_gate_skips_its_hosts_only(fleet: Fleet) -> None:
-    def steps(host: HostParameters) -> list[Step]:
+    def steps(host: HostParameters) -> list[FactStep]:
         gate = None if host.name == "node3" else "restart-docker"
         return [once("a"), once("b", gate=gate, consequence="containers end"), once("c")]
 
@@ -803,7 +809,7 @@ def ensemble(fleet: Fleet) -> Ensemble:
     return Ensemble(fleet)
 
 
-def rolled(hosts: Hosts, ensemble: Ensemble, step: Step | None = None, **options: Any) -> ApplyResult:
+def rolled(hosts: Hosts, ensemble: Ensemble, step: FactStep | None = None, **options: Any) -> ApplyResult:
     checks = {"before": ensemble.before, "until": ensemble.until, "patience": 0.3}
     return hosts.rolling([step or once("a")], name="restart", **checks, **options)  # type: ignore[arg-type]
 

@@ -10,6 +10,8 @@ import pytest
 from runbook.engine.change import Change
 from runbook.engine.modes import Mode, Status
 from runbook.engine.outcomes import of_event
+from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.fact import Probe
 from runbook.hosts.facts.lines import facts
 from runbook.steps import Command
 from runbook.steps.units import ReportOnlyStep
@@ -26,11 +28,12 @@ class NoForeignFile(ReportOnlyStep):
     def label(self) -> str:
         return "foreign"
 
-    def probe(self) -> str:
-        return f"[ ! -e {self.path} ] || echo there=yes\necho known=yes\n"
+    @property
+    def needed_facts(self) -> tuple[Probe]:
+        return (Probe(f"[ ! -e {self.path} ] || echo there=yes\necho known=yes\n"),)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        if "there" not in facts(state):
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        if "there" not in facts(host.need(self.needed_facts[0])):
             return None
         return Change(f"foreign file {self.path}", f"+{self.path}\n", kept=True)
 

@@ -15,7 +15,7 @@ from runbook.engine.gates.consent import Consent
 from runbook.engine.gates.limit import UNPLANNED, part_of_a_change
 from runbook.engine.gates.request import GateAnswer, GateRequest
 from runbook.engine.modes import Mode
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.engine.typed_events import StepEvent
 from runbook.errors import GateRefused
 from runbook.hosts.ssh.shell import quote
@@ -40,12 +40,12 @@ class Operator:
             consent=Consent(frozenset(gates), "plan", limit=limit_of("plan", map(StepEvent.of, steps), self.journal))
         )
 
-    def plan(self, *sections: Sequence[Step]) -> None:
+    def plan(self, *sections: Sequence[FactStep]) -> None:
         for steps in sections:
             with self.fleet.hosts(Mode.PLAN) as hosts:
                 hosts.apply(steps)
 
-    def apply(self, *sections: Sequence[Step], approval: Approval | None = None) -> None:
+    def apply(self, *sections: Sequence[FactStep], approval: Approval | None = None) -> None:
         with self.fleet.hosts() as hosts:
             for steps in sections:
                 replace(hosts, approval=approval or self.approval()).apply(steps)

@@ -6,7 +6,7 @@ from dataclasses import fields, replace
 
 import pytest
 
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangeUndo
 from runbook.engine.gates.cost import GateCost
 from runbook.engine.gates.limit import ChangeEffect
 from runbook.engine.restartable import DaemonReading
@@ -135,5 +135,5 @@ def test_the_change_of_the_running_record_is_not_named_as_unfinished():
 @pytest.mark.parametrize(("started", "is_open"), [(10, True), (0, False)])
 def test_only_a_running_container_is_kept_as_the_way_back(started, is_open):
     restart = OpenRestart(LABEL, process(started), keeps_former=True, record="first")
-    state = HostUndo().with_begun(restart, Change("recreate", keeps_former=True))
+    state = HostUndo().with_begun(restart, Change("recreate", undo=ChangeUndo(keeps_former=True)))
     assert state.restarts == ((restart,) if is_open else ())

@@ -228,7 +228,7 @@ def test_the_broken_state_can_be_kept_until_the_next_attempt(shop: Shop) -> None
 
 def test_the_guard_of_the_service_can_refuse_its_start(shop: Shop) -> None:
     def guard(host, change):
-        return [Precondition("the quorum stays", lambda: CheckOutcome(not change.is_rollback, "2 of 3"), 0.0)]
+        return [Precondition("the quorum stays", lambda: CheckOutcome(not change.undo.is_rollback, "2 of 3"), 0.0)]
 
     with pytest.raises(CheckFailed, match=r"the rollback failed: .* the quorum stays") as failure:
         shop.roll("hangs", guard=guard)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangeReview, ChangeUndo
 from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
@@ -58,7 +58,9 @@ class Daemon(Restartable):
         pid, loaded, conf = (text_of(host, fact.path) for fact in self.needed_facts)
         if pid and loaded == conf and not pending & self.activates:
             return None
-        return Change("restart", actions=("restart" if pid else "start",), **self.options)
+        undo = dict(self.options)
+        review = ChangeReview(uncertain=undo.pop("uncertain", False))
+        return Change("restart", actions=("restart" if pid else "start",), review=review, undo=ChangeUndo(**undo))
 
     def preconditions(self, host, change):
         return [] if self.may_restart else [Precondition("it may restart", lambda: CheckOutcome(False, "no"), 0.0)]

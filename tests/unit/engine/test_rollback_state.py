@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangeUndo
 from runbook.engine.restartable import DaemonReading
 from runbook.engine.undo.former_files import KeptFile, WriteTrace
 from runbook.engine.undo.life_cycle import (
@@ -104,12 +104,12 @@ def test_only_the_oldest_unread_writes_of_other_records_are_forgotten(record, fo
         (HostUndo((MINE,)), OLD, RESTART, True),
         (HostUndo((MINE,)), STOPPED, RESTART, True),
         (HostUndo(restarts=(WAITING,)), OLD, RESTART, True),
-        (HostUndo(), OLD, Change("restart", irreversible="reset"), True),
-        (HostUndo(), STOPPED, Change("start", irreversible="reset"), False),
+        (HostUndo(), OLD, Change("restart", undo=ChangeUndo(irreversible="reset")), True),
+        (HostUndo(), STOPPED, Change("start", undo=ChangeUndo(irreversible="reset")), False),
     ],
 )
 def test_a_restart_is_remembered_only_if_a_rollback_must_know_of_it(state, daemon, change, is_open):
-    restart = replace(BEGUN, former=daemon, irreversible=change.irreversible)
+    restart = replace(BEGUN, former=daemon, irreversible=change.undo.irreversible)
     assert state.with_begun(restart, change).restarts == ((restart,) if is_open else ())
 
 
@@ -149,7 +149,7 @@ def test_an_irreversible_write_makes_the_restart_of_its_daemon_irreversible():
     ("options", "cause"), [({}, "file"), ({"irreversible": "own"}, "own"), ({"keeps_former": True}, "")]
 )
 def test_the_files_make_a_restart_irreversible_unless_the_former_container_is_kept(options, cause):
-    assert why_irreversible(Change("restart", **options), ["", "file", "later"]) == cause
+    assert why_irreversible(Change("restart", undo=ChangeUndo(**options)), ["", "file", "later"]) == cause
 
 
 @pytest.mark.parametrize(

@@ -367,4 +367,4 @@ def test_the_former_daemon_is_started_as_a_rollback_unless_it_has_returned():
     daemon = SimpleNamespace(has_returned=lambda host, *_: host == "up", plan_rollback=lambda *_: Change("start"))
     step = FormerDaemon(daemon, FORMER, "new")
     assert step.plan_on("up", frozenset()) is None
-    assert step.plan_on("down", frozenset()).is_rollback
+    assert step.plan_on("down", frozenset()).undo.is_rollback

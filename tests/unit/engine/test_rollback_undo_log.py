@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangeUndo
 from runbook.engine.restartable import DaemonReading, Restartable
 from runbook.engine.undo import host_note, undo_log
 from runbook.engine.undo.former_files import KeptFile
@@ -58,7 +58,7 @@ class Daemon(Restartable):
         return Change("restart")
 
     def script(self, change):
-        return "revocable" if change.is_revocable else "final"
+        return "revocable" if change.undo.is_revocable else "final"
 
 
 @dataclass
@@ -81,7 +81,7 @@ def write(record: str, path: str = PATH, **options) -> UnprovedWrite:
 
 
 def rewriting(*paths: str) -> SimpleNamespace:
-    return SimpleNamespace(rewrites=lambda change: paths, script=lambda change: f"write {change.is_revocable}")
+    return SimpleNamespace(rewrites=lambda change: paths, script=lambda change: f"write {change.undo.is_revocable}")
 
 
 def stored(content: HostUndo | str | None) -> Disk:
@@ -98,7 +98,7 @@ def opened(content=None, session=None, record="mine", **options) -> UndoLog:
 
 def begin(log, *steps, readers=(), disk=None, **options) -> list[str]:
     disk = disk or Disk()
-    wave = [(step, Change("change", **options), disk) for step in steps]
+    wave = [(step, Change("change", undo=ChangeUndo(**options)), disk) for step in steps]
     return log.begin_changes(HOST, "mine", wave, True, [(daemon, disk) for daemon in readers])
 
 

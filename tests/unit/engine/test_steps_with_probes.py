@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from runbook import Change, Differences, StateStep, Step, facts, quote
+from runbook import Change, Differences, FactStateStep, FactStep, HostFacts, Probe, facts, quote
 from runbook.engine.modes import Mode, Status
 from runbook.steps import Command, Directory, File
 from tests.support.hosts.local import ME, MY_GROUP
@@ -15,48 +15,36 @@ from tests.support.hosts.loopback import Fleet
 
 
 @dataclass(frozen=True)
-class Greeting(StateStep):
+class Greeting(FactStateStep):
     path: str
 
     label = "greeting"
 
-    def probe(self) -> str:
-        return f'echo "text=$(cat {quote(self.path)} 2>/dev/null)"\n'
+    @property
+    def printed(self) -> Probe:
+        return Probe(f'echo "text=$(cat {quote(self.path)} 2>/dev/null)"\n')
 
-    def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        return {"text": (facts(state)["text"], "hello")}
+    @property
+    def needed_facts(self) -> tuple[object, ...]:
+        return (*super().needed_facts, self.printed)
+
+    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        return {"text": (facts(host.need(self.printed))["text"], "hello")}
 
     def script(self, change: Change) -> str:
         return f"printf hello > {quote(self.path)}\n"
 
 
-@dataclass(frozen=True)
-class Wrapped(Step):
-    """Gives a part of its probe's output to the step that it wraps."""
-
-    file: File
-
-    label = "wrapped"
-
-    def probe(self) -> str:
-        return f"echo wanted=yes; echo ---\n{self.file.probe()}"
-
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        own, _, wrapped = state.partition("---\n")
-        assert facts(own) == {"wanted": "yes"}
-        return self.file.plan(wrapped, pending)
-
-    def script(self, change: Change) -> str:
-        return self.file.script(change)
-
-
 class Extended(File):
-    def probe(self) -> str:
-        return f"{super().probe()}echo wanted=yes\n"
+    """Has two probes besides the facts of a shipped step, and asks for a third one that it has not listed."""
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        assert facts(state)["wanted"] == "yes"
-        return super().plan(state, pending)
+    @property
+    def needed_facts(self) -> tuple[object, ...]:
+        return (*super().needed_facts, Probe("echo 1"), Probe("echo 2"))
+
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        assert [host.need(Probe(f"echo {number}")) for number in "123"] == ["1\n", "2\n", "3\n"]
+        return super().plan_on(host, pending)
 
 
 def hello(path: str, kind: type[File] = File) -> File:
@@ -66,12 +54,11 @@ def hello(path: str, kind: type[File] = File) -> File:
 STEPS = {
     "probe": Greeting,
     "command": lambda path: Command("greeting", f"grep -q hello {path}", f"printf hello > {path}\n"),
-    "wraps a file": lambda path: Wrapped(hello(path)),
     "extends a file": lambda path: hello(path, Extended),
 }
 
 
-def status(fleet: Fleet, mode: Mode, step: Step) -> Status:
+def status(fleet: Fleet, mode: Mode, step: FactStep) -> Status:
     with fleet.hosts(mode) as hosts:
         (result,) = hosts.apply([step])
     return result.status
@@ -89,11 +76,16 @@ def test_a_step_plans_applies_and_converges(fleet: Fleet, tmp_path: Path, name: 
 class MarkedDirectory(Directory):
     """Adds a value from its own probe to those that a shipped step compares."""
 
-    def probe(self) -> str:
-        return f'echo "mark=$(cat {quote(self.path)}/mark 2>/dev/null)"\n'
+    @property
+    def printed(self) -> Probe:
+        return Probe(f'echo "mark=$(cat {quote(self.path)}/mark 2>/dev/null)"\n')
 
-    def compare(self, state: str, pending: frozenset[str]) -> Differences:
-        return {**super().compare(state, pending), "mark": (facts(state)["mark"], "yes")}
+    @property
+    def needed_facts(self) -> tuple[object, ...]:
+        return (*super().needed_facts, self.printed)
+
+    def compare_on(self, host: HostFacts, pending: frozenset[str]) -> Differences:
+        return {**super().compare_on(host, pending), "mark": (facts(host.need(self.printed))["mark"], "yes")}
 
 
 def test_each_step_compares_the_output_of_its_own_probe(fleet: Fleet, tmp_path: Path) -> None:
@@ -104,3 +96,21 @@ def test_each_step_compares_the_output_of_its_own_probe(fleet: Fleet, tmp_path: 
         steps.append(MarkedDirectory(str(tmp_path / mark), mode="0700", owner=ME, group=MY_GROUP))
     with fleet.hosts(Mode.PLAN) as hosts:
         assert [result.diff for result in hosts.apply(steps)] == ["", "-mark: no\n+mark: yes\n"]
+
+
+@pytest.mark.parametrize("base", [FactStep, File])
+@pytest.mark.parametrize("method", ["probe", "plan", "compare"])
+def test_a_class_that_plans_from_text_is_refused(base: type, method: str) -> None:
+    with pytest.raises(TypeError, match=f"the step Old defines `{method}`, which is no longer called: list a `Probe`"):
+        type("Old", (base,), {method: lambda self: None})
+
+
+def test_a_step_that_cannot_plan_is_refused() -> None:
+    with pytest.raises(TypeError, match="plan_on"):
+        type("Idle", (FactStep,), {"label": "idle", "script": lambda self, change: ":"})()
+
+
+def test_a_probe_that_times_out_by_itself_reports_its_status(fleet: Fleet) -> None:
+    with fleet.hosts(Mode.PLAN) as hosts:
+        (answer,) = hosts.ask(Probe("exit 124")).values()
+    assert answer.cause == "the probe exited with status 124"

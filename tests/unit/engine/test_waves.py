@@ -18,9 +18,10 @@ from runbook.engine.gates.consent import Consent
 from runbook.engine.gates.request import GateAnswer, GateRequest
 from runbook.engine.gates.rounds import ROUNDS
 from runbook.engine.modes import Mode, Status
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.engine.targets import Targets
 from runbook.errors import ApplyFailed, CheckFailed, EndpointTimeout, GateRefused, LockHeld, StepFailed
+from runbook.hosts.facts.fact import Probe
 from runbook.steps import api
 from tests.support.hosts.loopback import Fleet
 from tests.unit.steps.test_api_step import Service, Value
@@ -30,18 +31,17 @@ WELL = CheckOutcome(True, "well")
 
 
 @dataclass(frozen=True)
-class Restart(Step):
+class Restart(FactStep):
     """Creates the file `restarted`. The file `tasks` names what that ends; with any, the change has a gate."""
 
     probe_of: Callable[[str], CheckOutcome] | None = None
 
     label = "restart"
 
-    def probe(self):
-        return "if [ -e restarted ]; then echo done; else cat tasks 2>/dev/null || :; fi"
+    needed_facts = (Probe("if [ -e restarted ]; then echo done; else cat tasks 2>/dev/null || :; fi"),)
 
-    def plan(self, state, pending=frozenset()):
-        tasks = state.strip()
+    def plan_on(self, host, pending):
+        tasks = host.need(self.needed_facts[0]).strip()
         return (
             None
             if tasks == "done"
@@ -237,9 +237,11 @@ def test_a_reviewed_plan_covers_its_hosts_one_by_one(fleet: Fleet, emitted: list
 class RestartWithApps(Restart):
     """A plan would name the app of the task `APP.NUMBER`."""
 
-    def plan(self, state, pending=frozenset()):
-        change = super().plan(state, pending)
-        return change and replace(change, foreseen_consequence=change.consequence.partition(".")[0])
+    def plan_on(self, host, pending):
+        change = super().plan_on(host, pending)
+        return change and replace(
+            change, review=replace(change.review, foreseen_consequence=change.consequence.partition(".")[0])
+        )
 
 
 def test_a_gate_is_asked_in_the_words_of_a_plan_only_if_the_plan_has_them(

@@ -7,15 +7,16 @@ from dataclasses import dataclass, replace
 import pytest
 
 from runbook import events
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangeReview, ChangeUndo
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.gates.approval import Approval
 from runbook.engine.gates.consent import Consent
 from runbook.engine.gates.limit import EVENT, ChangeEffect, DiffLines, HostLimit, ListedChange, PlanLimit
 from runbook.engine.modes import Mode, Status
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.engine.typed_events import StepEvent
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused
+from runbook.hosts.facts.fact import Probe
 from runbook.run.approvals.plan_limit import limit_of
 from runbook.steps import Command
 from tests.support.hosts.loopback import Fleet
@@ -70,8 +71,10 @@ class Activation(Restart):
 
     activates = frozenset({"/etc/shop"})
 
-    def plan(self, state, pending=frozenset()):
-        return super().plan(state) and Change("restart", actions=self.actions, after_crash=self.after_crash)
+    def plan_on(self, host, pending):
+        return super().plan_on(host, pending) and Change(
+            "restart", actions=self.actions, review=ChangeReview(after_crash=self.after_crash)
+        )
 
 
 @pytest.mark.parametrize(
@@ -108,7 +111,7 @@ def test_a_limit_has_the_differences_of_its_plan_and_the_effects_of_its_own_appl
 
 
 @dataclass(frozen=True)
-class Write(Step):
+class Write(FactStep):
     """Claims to write /etc/shop, and creates the file `written`."""
 
     change: Change
@@ -116,11 +119,10 @@ class Write(Step):
     label = "write"
     touches = frozenset({"/etc/shop"})
 
-    def probe(self):
-        return "ls written 2>/dev/null || :"
+    needed_facts = (Probe("ls written 2>/dev/null || :"),)
 
-    def plan(self, state, pending=frozenset()):
-        return None if state.strip() else self.change
+    def plan_on(self, host, pending):
+        return None if host.need(self.needed_facts[0]).strip() else self.change
 
     def script(self, change):
         return "touch written"
@@ -141,8 +143,11 @@ def test_a_restart_in_the_wave_of_its_file_is_planned_only_if_that_is(
 @pytest.mark.parametrize(
     ("change", "summary"),
     [
-        (Change("write", gate="upgrade", irreversible="it migrates"), "write; no rollback: it migrates"),
-        (Change("write", irreversible="it migrates"), "write"),
+        (
+            Change("write", gate="upgrade", undo=ChangeUndo(irreversible="it migrates")),
+            "write; no rollback: it migrates",
+        ),
+        (Change("write", undo=ChangeUndo(irreversible="it migrates")), "write"),
         (Change("write", gate="upgrade"), "write"),
     ],
 )

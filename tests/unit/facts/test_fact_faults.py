@@ -24,7 +24,7 @@ from runbook.hosts.facts.containers import (
 from runbook.hosts.facts.contents import FilesContaining, FileStart
 from runbook.hosts.facts.disks import DeletedFiles, Disk, DiskUsage, LargeFiles, QuickUsage, XfsHasFileTypes
 from runbook.hosts.facts.docker import DaemonHelp, DockerInfo
-from runbook.hosts.facts.fact import AnyFact, Fetched
+from runbook.hosts.facts.fact import AnyFact, Fetched, Probe
 from runbook.hosts.facts.files import (
     DirectoryEntries,
     DirectoryLabels,
@@ -176,7 +176,7 @@ SECRET = "Tr0ub4dor"
 
 
 def test_every_fact_has_a_case_and_a_script_that_only_fetches() -> None:
-    assert kinds(Fact) == set(map(type, PROGRAMS))
+    assert kinds(Fact) - {Probe} == set(map(type, PROGRAMS))  # a probe has no script of its own
     assert [
         kind for kind in kinds(Fact) if re.search(r"\b(awk|sed|tr|cut|eval|source)\b|(^|[;&|\n]\s*)\. ", kind.script)
     ] == []

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -11,20 +10,18 @@ import pytest
 from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.change import Change
 from runbook.engine.modes import Mode, Status
-from runbook.engine.probing import ProbedState, host_of
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import ApplyFailed
-from runbook.hosts.facts import Unknown
+from runbook.hosts.facts import HostFacts, Unknown
 from runbook.hosts.facts.files import FileText
 from runbook.hosts.facts.units import Unit
 from runbook.steps import Service
 from tests.support.hosts.loopback import Fleet
-from tests.support.models.given_facts import printing
 from tests.support.models.host import ModelHost, on_models
 
 
 @dataclass(frozen=True)
-class Note(Step):
+class Note(FactStep):
     """The file `note` has a text. `command` writes it."""
 
     text: str
@@ -38,8 +35,8 @@ class Note(Step):
     def needed_facts(self) -> Sequence[FileText]:
         return (FileText("note"),)
 
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        note = host_of(state).value(FileText("note"))
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        note = host.value(FileText("note"))
         return None if note and note.text == self.text else Change("write")
 
     def script(self, change: Change) -> str:
@@ -80,8 +77,3 @@ def test_a_service_that_may_be_a_daemon_fails_by_itself_if_its_unit_is_unknown(
     with fleet.hosts(Mode.APPLY) as hosts, pytest.raises(ApplyFailed, match="could not ask systemd: no bus") as failure:
         hosts.apply([Note("a"), Service("anything"), Note("b")])
     assert [result.status for result in failure.value.result] == [Status.OK, Status.FAILED, Status.SKIPPED]
-
-
-def test_a_copy_of_the_state_is_plain_text() -> None:
-    copied = copy.deepcopy(ProbedState("a=1", printing({})))
-    assert (type(copied), copied) == (str, "a=1")

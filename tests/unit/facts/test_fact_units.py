@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from runbook.engine.change import Change
-from runbook.engine.probing import state_on
+from runbook.engine.step import plan_alone
 from runbook.errors import StepFailed
 from runbook.hosts.facts import Found, Missing, Unknown
 from runbook.hosts.facts.fact import Fetched
@@ -99,7 +99,7 @@ def test_an_init_script_is_enabled_only_if_it_is_not(
     shown = Fetched(0, f"{recorded('show -p LoadState,UnitFileState legacy').out}ActiveState=active\n")
     redirected = "legacy.service is not a native service, redirecting to /sbin/chkconfig.\n"
     step = Service("legacy")
-    change = step.plan(state_on(printing({Unit: shown, Enablement: Fetched(status, f"{answer}\n", redirected)}), step))
+    change = plan_alone(step, printing({Unit: shown, Enablement: Fetched(status, f"{answer}\n", redirected)}))
     assert (change and change.summary) == summary
 
 

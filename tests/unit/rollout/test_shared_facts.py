@@ -104,7 +104,7 @@ def test_nothing_is_uploaded_for_a_difference_that_is_gone(fleet: Fleet, tmp_pat
     class WithUpload(Lines):
         def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
             change = super().plan_on(host, pending)
-            return change and replace(change, uploads=(upload,))
+            return change and replace(change, payload=replace(change.payload, uploads=(upload,)))
 
     step = WithUpload(str(Practice.file), ((".+", "new"),))
     (result,) = opened("apply").do(lambda chapter: chapter.hosts().apply([step]))

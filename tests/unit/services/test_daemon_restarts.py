@@ -203,13 +203,13 @@ def test_the_package_of_docker_23_needs_overlay_in_the_next_start() -> None:
     ],
 )
 def test_docker_23_and_later_need_d_type(current: str, desired: str, d_type: str, is_refused: bool) -> None:
-    state = dockerd(Storage_Driver="overlay2", Supports_d_type=d_type).install("docker-ce", current).state()
+    state = dockerd(Storage_Driver="overlay2", Supports_d_type=d_type).install("docker-ce", current).facts()
     step = DockerPackage("docker-ce", desired)
     if is_refused:
         with pytest.raises(StepFailed, match="without d_type"):
-            step.plan(state)
+            step.plan_on(state, frozenset())
     else:
-        assert step.plan(state).gates == ("upgrade",)
+        assert step.plan_on(state, frozenset()).gates == ("upgrade",)
 
 
 def test_the_storage_is_read_from_the_recorded_docker_info() -> None:
@@ -218,7 +218,7 @@ def test_the_storage_is_read_from_the_recorded_docker_info() -> None:
 
 
 def test_an_upgrade_by_rename_has_both_gates_and_names_the_hop() -> None:
-    change = DockerPackage("docker-ce", "17.03.2-1").plan(plain(edited=True).state())
+    change = DockerPackage("docker-ce", "17.03.2-1").plan_on(plain(edited=True).facts(), frozenset())
     assert change is not None
     assert change.gates == ("upgrade", "restart-docker")
     assert change.summary == "replace docker-engine 1.11.1-1 by docker-ce 17.03.2-1"

@@ -10,8 +10,9 @@ from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.change import Change
 from runbook.engine.guarding import rules_of
 from runbook.engine.hosts import Hosts
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
+from runbook.hosts.facts import HostFacts
 from runbook.services.docker.checks import MarathonTasks
 from runbook.services.docker.client import DaemonState
 from runbook.services.docker.workload import REMEMBER
@@ -33,7 +34,7 @@ def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Site:
     return site_in(tmp_path)
 
 
-def guarded(site: Site, role: Role, step: Step) -> Step:
+def guarded(site: Site, role: Role, step: FactStep) -> FactStep:
     return rules_of(Hosts(site, site.hosts), role).guarded(site.hosts[0], step)
 
 
@@ -58,17 +59,17 @@ def test_a_package_of_docker_has_both_gates(site: Site) -> None:
 
 def test_a_stop_of_marathon_has_preconditions(site: Site) -> None:
     step = guarded(site, "marathon", Service("marathon", running=False))
-    state = start(install_marathon(ModelHost()), "marathon").state()
-    claims = [condition.claim for condition in step.preconditions("node1", step.plan(state))]
+    state = start(install_marathon(ModelHost()), "marathon").facts()
+    claims = [condition.claim for condition in step.preconditions("node1", step.plan_on(state, frozenset()))]
     assert "the cluster can do without node1" in claims
 
 
 def test_a_package_of_marathon_is_that_of_the_parameters(site: Site) -> None:
-    state = install_marathon(ModelHost(), version="1.1.0-1").state()
-    change = guarded(site, "marathon", Package("marathon", site.marathon.version)).plan(state)
-    assert (change.gates, change.uploads) == (("upgrade",), ())
+    state = install_marathon(ModelHost(), version="1.1.0-1").facts()
+    change = guarded(site, "marathon", Package("marathon", site.marathon.version)).plan_on(state, frozenset())
+    assert (change.gates, change.payload.uploads) == (("upgrade",), ())
     with pytest.raises(StepFailed, match="installs marathon 9-1, expected"):
-        guarded(site, "marathon", Package("marathon", "9-1")).plan(state)
+        guarded(site, "marathon", Package("marathon", "9-1")).plan_on(state, frozenset())
 
 
 def test_the_step_reads_its_own_probe_and_the_judge_its_facts(tmp_path: Path) -> None:
@@ -78,5 +79,5 @@ def test_the_step_reads_its_own_probe_and_the_judge_its_facts(tmp_path: Path) ->
 
 
 class _Judge(File):
-    def plan(self, state: str, pending: frozenset[str] = frozenset()) -> Change | None:
-        return super().plan(state, pending).with_gate("asked", "")
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        return super().plan_on(host, pending).with_gate("asked", "")

@@ -37,13 +37,13 @@ def recorded(name: str) -> str:
 def test_the_limit_of_open_files_in_apaches_package_is_no_drift(monkeypatch: pytest.MonkeyPatch) -> None:
     shipped = {"LOGS": "/var/log/mesos", "ULIMIT": "-n 16384"}  # /etc/default/mesos of the package of 1.11.0
     host = install_mesos(ModelHost(), MASTER, {"quorum": "2"}, {"ZK": site().mesos_zk}, common=shipped)
-    state = start(host, MASTER).state()
+    state = start(host, MASTER).facts()
     monkeypatch.setattr(Flags, "ask", lambda source, hosts: {"node1": Flags.read(source, host.facts())})
     later = site(more="mesos: {version: 1.11.0-1.el7}")
     (step,) = MasterDaemon(Hosts(later, ()))._bind_host_flags(lambda _, flags: [ForeignFlags(flags.source)])(
         later.hosts[0]
     )
-    assert step.plan(state) is None
+    assert step.plan_on(state, frozenset()) is None
 
 
 @pytest.mark.parametrize(

@@ -184,7 +184,9 @@ def test_a_digest_is_written_for_root_alone_and_never_shown(tmp_path: Path) -> N
     _, step = connection_file(site(mesos={"zk_digest": LOGIN}))
     assert PASSWORD not in repr(step)
     assert step.lines == ((".*", f"zk://ops:{PASSWORD}@127.0.0.1:2181/mesos"),)
-    change = url_file(str(tmp_path / "zk"), step.lines[0][1], "mesos.zk_digest").plan(ModelHost().state())
+    change = url_file(str(tmp_path / "zk"), step.lines[0][1], "mesos.zk_digest").plan_on(
+        ModelHost().facts(), frozenset()
+    )
     assert PASSWORD not in change.diff
     assert "chmod 0600" in step.script(change)
 

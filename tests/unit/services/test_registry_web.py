@@ -185,7 +185,9 @@ def test_the_password_of_the_registry_stays_secret(monkeypatch: pytest.MonkeyPat
     assert isinstance(secret, Secret)
     assert secret.reveal() == "cmVhZGVyOmNvcnJlY3QgaG9yc2U="
     assert redact("Setting basic auth header: cmVhZGVyOmNvcnJlY3QgaG9yc2U=") == "Setting basic auth header: ***"
-    change = container(site(more=SECURE)).plan(with_containers(images={"sha256:1": {}}, tagged="sha256:1").state())
+    change = container(site(more=SECURE)).plan_on(
+        with_containers(images={"sha256:1": {}}, tagged="sha256:1").facts(), frozenset()
+    )
     assert change is not None
     assert "env REGISTRY_BASIC_AUTH: (secret)" in change.diff
 

@@ -13,12 +13,12 @@ import pytest
 
 from docs import versions as documentation
 from runbook.cluster.judged_step import JudgedStep
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangePayload
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.gates.approval import UPGRADE
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import CheckFailed, HostUnreachable, StepFailed
 from runbook.hosts.facts import FactAnswer, Found, Unknown
 from runbook.hosts.facts.containers import RunningContainers
@@ -120,7 +120,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
     return set_answers
 
 
-def planned(step: Step, model: ModelHost) -> Change:
+def planned(step: FactStep, model: ModelHost) -> Change:
     change = model.plan(step)
     assert change is not None
     return change
@@ -644,7 +644,7 @@ def test_an_archive_does_not_bring_another_version_into_an_ensemble(
 ) -> None:
     member = SimpleNamespace(host="node1", stats=serving and SimpleNamespace(version=serving))
     monkeypatch.setattr(zookeeper_ensemble, "ask", lambda _: SimpleNamespace(members=[member]))
-    (precondition,) = Installation(site()).preconditions("node2", Change("", observed="3.8.4"))
+    (precondition,) = Installation(site()).preconditions("node2", Change("", payload=ChangePayload(observed="3.8.4")))
     assert precondition.probe().holds is allowed
 
 
@@ -724,9 +724,9 @@ def test_the_registry_is_not_downgraded_over_oci_manifests() -> None:
     running = {"Id": "1", "Name": "/registry", "Image": "sha256:2", "State": {"Running": True}}
     running["HostConfig"] = {"RestartPolicy": {"Name": "always"}}
     running["Config"] = {"Image": "registry:2.8.2"}
-    state = with_containers(running, images={"sha256:1": {}}, tagged="sha256:1").state()
+    state = with_containers(running, images={"sha256:1": {}}, tagged="sha256:1").facts()
     with pytest.raises(StepFailed, match="downgrade"):
-        registry.container(registry_site()).plan(state)
+        registry.container(registry_site()).plan_on(state, frozenset())
 
 
 @pytest.mark.parametrize(("mode", "restarted"), [(Mode.PLAN, ["node1"]), (Mode.APPLY, []), (Mode.VERIFY, [])])
@@ -741,7 +741,7 @@ def test_a_plan_foresees_that_marathon_restarts_for_the_new_library(
         ModelHost(given={MatchingLines: LogLines(())})
         .unit("marathon", 7)
         .run(7, "java", "mesosphere.marathon.Main")
-        .state()
+        .facts()
     )
     service = replace(marathon.service(described, described.hosts[0]), awaits_mesos=bool(restarted))
     assert ("configuration" in service.compare(running, frozenset())) == bool(restarted)

@@ -15,7 +15,7 @@ import pytest
 
 from runbook.engine.change import Change
 from runbook.engine.hosts import Hosts
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import ParameterError, StepFailed
 from runbook.hosts.facts.as_found import AsFound, FirstReading
 from runbook.hosts.facts.files import LinkStatus, WrongLabel
@@ -37,13 +37,13 @@ from tests.support.models.containers import with_containers
 from tests.support.models.host import STARTED, ModelHost
 
 
-def plan(host: ModelHost, step: Step, as_found: AsFound, *pending: str) -> Change | None:
-    state = host.state()
-    state.host.as_found = as_found
-    return step.plan(state, frozenset(pending))
+def plan(host: ModelHost, step: FactStep, as_found: AsFound, *pending: str) -> Change | None:
+    state = host.facts()
+    state.as_found = as_found
+    return step.plan_on(state, frozenset(pending))
 
 
-def adopted(host: ModelHost, step: Step) -> AsFound:
+def adopted(host: ModelHost, step: FactStep) -> AsFound:
     reading = FirstReading()
     plan(host, step, reading)
     as_found = AsFound(reading.entries)
@@ -99,7 +99,7 @@ def test_a_new_container_keeps_its_policy_and_variables() -> None:
     step = ServiceContainer("web", "web:1", environment={"HOST": "198.51.100.11", "READONLY": "true", "LEVEL": "1"})
     change = plan(host, replace(step, environment={**step.environment, "LEVEL": "2"}), adopted(host, step))
     assert change.diff == "-env LEVEL: 1\n+env LEVEL: 2\n"
-    assert change.content.decode().splitlines()[1:-1] == [
+    assert change.payload.shell.splitlines()[1:-1] == [
         "export HOST=hub",
         "export LEVEL=2",
         "# the change:",
@@ -125,7 +125,7 @@ ZOO_CFG = (
     "server.1=198.51.100.11:2888:3888\n"
 )
 UNIT, OWN_UNIT = "/usr/lib/systemd/system/a.service", "/etc/systemd/system/a.service"
-Situation = tuple[ModelHost, Step]
+Situation = tuple[ModelHost, FactStep]
 
 
 def site_with(entries: dict[str, str | None], data_dir: str = "/var/lib/zookeeper") -> Site:

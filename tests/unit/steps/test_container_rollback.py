@@ -27,5 +27,7 @@ def test_a_failed_removal_counts_only_if_the_container_remains(is_gone: bool, tm
     former = DaemonReading("old", (), details={"name": "registry", "restart": "always"})
     started = tmp_path / "started"
     environment = {"PATH": f"{tmp_path}:/usr/bin:/bin", "IS_GONE": str(int(is_gone)), "STARTED": str(started)}
-    ended = subprocess.run(["sh"], input=return_of(former, "registry").content, env=environment, check=False)
+    ended = subprocess.run(
+        ["sh"], input=return_of(former, "registry").payload.shell.encode(), env=environment, check=False
+    )
     assert (ended.returncode == 0, started.exists()) == (is_gone, is_gone)

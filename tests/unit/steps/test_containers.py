@@ -13,9 +13,8 @@ from typing import Any
 import pytest
 
 from runbook.engine.change import Change
-from runbook.engine.probing import ProbedState
 from runbook.errors import StepFailed
-from runbook.hosts.facts import FactUnknown, Unknown
+from runbook.hosts.facts import FactUnknown, HostFacts, Unknown
 from runbook.hosts.facts.containers import InspectedContainer
 from runbook.hosts.facts.docker import DockerInfo, DockerReport
 from runbook.hosts.facts.files import FileDigest
@@ -30,7 +29,7 @@ from tests.support.models.containers import Inspected, listening, with_container
 from tests.support.models.host import ModelHost
 from tests.support.recorded.docker import CONTAINERS, IMAGE, IMAGES, TAG, archive
 
-ABSENT = without_docker().state()
+ABSENT = without_docker().facts()
 ENVIRONMENT = {"REGISTRY_HTTP_SECRET": Secret("recorded-secret"), "REGISTRY_STORAGE_DELETE_ENABLED": "true"}
 
 
@@ -54,12 +53,12 @@ def model(container: str | Inspected | None, image: str = IMAGE, holder: str | I
     return with_containers(*present, images=images, tagged=image)
 
 
-def state(container: str | Inspected | None, image: str = IMAGE, holder: str | Inspected | None = None) -> ProbedState:
-    return model(container, image, holder).state()
+def state(container: str | Inspected | None, image: str = IMAGE, holder: str | Inspected | None = None) -> HostFacts:
+    return model(container, image, holder).facts()
 
 
-def changed(step: Container | Image, text: str) -> Change:
-    change = step.plan(text)
+def changed(step: Container | Image, host: HostFacts) -> Change:
+    change = step.plan_on(host, frozenset())
     assert change is not None
     return change
 
@@ -67,12 +66,12 @@ def changed(step: Container | Image, text: str) -> Change:
 # images
 
 
-def holding(image_id: str = "", *digests: str, staged: str | None = None) -> ProbedState:
+def holding(image_id: str = "", *digests: str, staged: str | None = None) -> HostFacts:
     """Return the state of a host on which every tag names this image. `staged`: the digest of the uploaded archive."""
     host = with_containers()
     host.given[InspectedImage] = ImageDetails({"Id": image_id, "RepoDigests": digests}) if image_id else None
     host.given[FileDigest] = staged
-    return host.state()
+    return host.facts()
 
 
 @pytest.fixture
@@ -88,37 +87,37 @@ def test_an_absent_image_is_uploaded_and_loaded(tiny: tuple[Image, str]) -> None
     change = changed(step, holding())
     assert change.summary == "upload and load tiny.tar"
     assert change.diff == f"-{TAG}: no such image\n+{TAG}: {image_id}\n"
-    assert [upload.local for upload in change.uploads] == [step.file]
-    assert changed(step, holding(staged=step.sha256)).uploads == ()
+    assert [upload.local for upload in change.payload.uploads] == [step.file]
+    assert changed(step, holding(staged=step.sha256)).payload.uploads == ()
 
 
 def test_an_image_with_the_archives_id_is_not_loaded_again(tiny: tuple[Image, str]) -> None:
     step, image_id = tiny
-    assert step.plan(holding(image_id)) is None
+    assert step.plan_on(holding(image_id), frozenset()) is None
     stale = changed(step, holding(IMAGE))
     assert stale.summary == "upload and load tiny.tar, in place of another image of this tag"
     assert stale.diff == f"-{TAG}: {IMAGE}\n+{TAG}: {image_id}\n"
     # pulled or pushed: the manifest's digest differs from the id
-    assert step.plan(holding(IMAGE, f"{repository(TAG)}@{image_id}")) is not None
+    assert step.plan_on(holding(IMAGE, f"{repository(TAG)}@{image_id}"), frozenset()) is not None
 
 
 def test_only_tags_are_compared_in_containerds_store(tiny: tuple[Image, str]) -> None:
     """There an id is the manifest's digest: moby/moby#45122 shows an image of both forms."""
     step, _ = tiny
     digest = "sha256:69665d02cb32192e52e07644d76bc6f25abeb5410edc1c7a81a10ba3f0efb90a"
-    assert step.plan(holding(digest, f"alpine@{digest}", f"myimage@{digest}")) is None
+    assert step.plan_on(holding(digest, f"alpine@{digest}", f"myimage@{digest}"), frozenset()) is None
 
 
 def test_an_archive_without_the_tag_is_refused_before_its_upload(tmp_path: Path) -> None:
     digest, _ = archive(tmp_path / "registry.tar", "registry:latest")
     step = Image("registry:2.3.0", tmp_path / "registry.tar", digest)
     with pytest.raises(StepFailed, match=r"registry\.tar does not contain registry:2\.3\.0; it has registry:latest"):
-        step.plan(holding())
+        step.plan_on(holding(), frozenset())
 
 
 def test_tags_are_compared_as_docker_shortens_them(tmp_path: Path) -> None:
     digest, image_id = archive(tmp_path / "r.tar", "docker.io/library/registry:2.3.0")
-    assert Image("registry:2.3.0", tmp_path / "r.tar", digest).plan(holding(image_id)) is None
+    assert Image("registry:2.3.0", tmp_path / "r.tar", digest).plan_on(holding(image_id), frozenset()) is None
 
 
 def test_other_images_in_an_archive_are_named(tmp_path: Path) -> None:
@@ -153,7 +152,7 @@ def test_two_images_of_one_archive_are_loaded_once(tmp_path: Path) -> None:
 
 
 def test_the_recorded_container_has_no_differences() -> None:
-    assert registry().plan(state("registry")) is None
+    assert registry().plan_on(state("registry"), frozenset()) is None
 
 
 @pytest.mark.parametrize(
@@ -181,7 +180,7 @@ def test_a_difference_replaces_the_container_behind_the_gate(other: dict[str, An
     change = changed(registry(**other), state("registry"))
     assert (change.summary, change.actions, change.diff) == ("replace", ("replace",), diff)
     assert change.gate == containers.RECREATE
-    assert change.observed == CONTAINERS["registry"]["Id"]
+    assert change.payload.observed == CONTAINERS["registry"]["Id"]
     assert "recorded-secret" not in change.diff + change.consequence
 
 
@@ -203,7 +202,7 @@ def test_a_container_started_by_hand_is_compared_field_by_field() -> None:
 
 def test_another_data_directory_names_the_data_that_is_left_behind() -> None:
     ((directory, inside),) = registry().volumes.items()
-    change = replace(registry(), volumes={"/srv/new": inside}).plan(state("registry"))
+    change = replace(registry(), volumes={"/srv/new": inside}).plan_on(state("registry"), frozenset())
     assert change is not None
     assert change.consequence.endswith(
         f"the data in its {inside} stays behind in {directory}; "
@@ -215,7 +214,9 @@ def test_another_data_directory_names_the_data_that_is_left_behind() -> None:
 def test_current_values_of_a_container_are_masked() -> None:
     current = CONTAINERS["registry"]
     config = current["Config"] | {"Cmd": ["x", "--password", "heron"], "Env": ["A_TOKEN=grey heron"]}
-    change = replace(registry(), environment={"A_TOKEN": "none"}).plan(state(current | {"Config": config}))
+    change = replace(registry(), environment={"A_TOKEN": "none"}).plan_on(
+        state(current | {"Config": config}), frozenset()
+    )
     assert change is not None
     assert "heron" not in change.diff
     assert "x --password ***" in change.diff
@@ -256,7 +257,9 @@ def _diff(container: str | dict[str, Any], host: ModelHost | None = None) -> dic
     """Return the unrequested options of a container; the recorded one runs `sleep 600`."""
     name = container if isinstance(container, str) else "paused"
     command = ("sh", "-c", "x=aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa; while :; do x=$x$x; done") if name == "oom" else ()
-    change = Container(name, TAG, restart="no", command=command).plan((host or model(container)).state())
+    change = Container(name, TAG, restart="no", command=command).plan_on(
+        (host or model(container)).facts(), frozenset()
+    )
     lines = (change.diff if change else "").splitlines()
     return {key: value for key, _, value in (line[1:].partition(": ") for line in lines if line[0] == "-")}
 
@@ -373,7 +376,7 @@ def _of_later(inspected: dict[str, Any]) -> dict[str, Any]:
 
 @pytest.mark.parametrize("dialect", [_of_1_11, _of_later], ids=["1.11", "later"])
 def test_the_defaults_of_other_versions_are_no_difference(dialect: Callable[[dict[str, Any]], dict[str, Any]]) -> None:
-    assert registry().plan(state(dialect(CONTAINERS["registry"]))) is None
+    assert registry().plan_on(state(dialect(CONTAINERS["registry"])), frozenset()) is None
     assert set(_diff(dialect(CONTAINERS["paused"]))) == {"state"}
 
 
@@ -450,7 +453,7 @@ def test_a_container_of_the_same_image_at_the_port_is_taken_over() -> None:
     assert change.summary == "take over flamboyant_cori, which publishes port 8601, set the restart policy"
     assert (change.actions, change.gate) == (("rename", "update"), None)
     assert change.diff == "-name: flamboyant_cori\n+name: registry-web\n-restart: no\n+restart: always\n"
-    assert change.observed == CONTAINERS["page"]["Id"]
+    assert change.payload.observed == CONTAINERS["page"]["Id"]
 
 
 def test_another_container_at_the_port_is_replaced_behind_the_gate() -> None:
@@ -475,7 +478,7 @@ def test_a_container_that_never_ran_makes_room_for_the_holder() -> None:
     assert change.actions == ("clear", "rename", "update")
     ran = left | {"State": CONTAINERS["exited"]["State"]}
     with pytest.raises(StepFailed, match=r"flamboyant_cori .* and the container registry-web exists") as refusal:
-        page().plan(state(ran, holder="page"))
+        page().plan_on(state(ran, holder="page"), frozenset())
     assert "docker rm registry-web" in str(refusal.value)
 
 
@@ -490,16 +493,18 @@ def test_other_containers_at_the_port_are_named(name: str, image: str, why: str,
     holder = CONTAINERS["page"] | {"Name": name, "Image": "sha256:other"}
     holder |= {"Config": CONTAINERS["page"]["Config"] | {"Image": image}}
     with pytest.raises(StepFailed, match=re.escape(f"port 8601 is held by {why}")) as refusal:
-        page().plan(state(None, holder=holder))
+        page().plan_on(state(None, holder=holder), frozenset())
     assert hint in str(refusal.value)
 
 
 def test_a_process_at_the_port_is_named() -> None:
     with pytest.raises(StepFailed, match=r"port 8601 is held by pid 77 \(nginx: master\)") as refusal:
-        page().plan(listening(listening(model(None), 8601, 77, "nginx: master"), 22, 1, "sshd").state())
+        page().plan_on(listening(listening(model(None), 8601, 77, "nginx: master"), 22, 1, "sshd").facts(), frozenset())
     assert "stop the process" in str(refusal.value)
     with pytest.raises(StepFailed, match="port 8601"):  # it could not be started either
-        page().plan(listening(model(CONTAINERS["exited"] | {"Name": "/registry-web"}), 8601, 77, "nginx").state())
+        page().plan_on(
+            listening(model(CONTAINERS["exited"] | {"Name": "/registry-web"}), 8601, 77, "nginx").facts(), frozenset()
+        )
 
 
 def test_a_holder_on_the_hosts_network_is_found_by_its_cgroup() -> None:
@@ -556,10 +561,10 @@ def test_an_id_that_begins_with_the_name_is_no_match() -> None:
 def test_a_plan_works_before_docker_and_images_are_there(tiny: tuple[Image, str]) -> None:
     step, _ = tiny
     assert changed(step, ABSENT).summary == "load tiny.tar, once Docker answers (it is not installed)"
-    assert changed(step, ABSENT).uploads == ()
+    assert changed(step, ABSENT).payload.uploads == ()
     assert (
-        changed(step, ABSENT).uncertain,
-        changed(step, without_docker(Unknown("it is stopped")).state()).uncertain,
+        changed(step, ABSENT).review.uncertain,
+        changed(step, without_docker(Unknown("it is stopped")).facts()).review.uncertain,
     ) == (False, True)
     change = changed(registry(), ABSENT)
     assert change.summary == "create and start, once Docker answers (it is not installed)"
@@ -757,4 +762,4 @@ def test_a_plan_names_why_docker_does_not_answer(host: LocalHost, tmp_path: Path
     docker.write_text("#!/bin/sh\necho 'Client: 1.11.1'\necho 'Cannot connect to the Docker daemon.' >&2\nexit 1\n")
     stopped = without_docker(host.facts()[DockerInfo()])
     for step in (registry(), tiny[0]):
-        assert changed(step, stopped.state()).summary.endswith("answers (Cannot connect to the Docker daemon.)")
+        assert changed(step, stopped.facts()).summary.endswith("answers (Cannot connect to the Docker daemon.)")

@@ -29,7 +29,7 @@ from tests.support.running.notebook_runs import SITE
     ],
 )
 def test_names(step: Service | Package, roles: str) -> None:
-    assert list(step.unguarded_roles(Site.load(SITE), ModelHost().state())) == roles.split()
+    assert list(step.unguarded_roles(Site.load(SITE), ModelHost().facts())) == roles.split()
 
 
 @pytest.mark.parametrize(

@@ -28,17 +28,17 @@ def state(content: bytes | None) -> str:
     host = ModelHost()
     if content is not None:
         host.write(PATH, content)
-    return host.state()
+    return host.facts()
 
 
 def edited(step: JsonMembers, content: str | None) -> dict[str, Any] | None:
     """Return the object that the step writes in place of this content, or None if nothing differs."""
-    change = step.plan(state(None if content is None else content.encode()))
+    change = step.plan_on(state(None if content is None else content.encode()), frozenset())
     if change is None:
         return None
-    assert change.content is not None
-    assert step.plan(state(change.content)) is None  # a second run changes nothing
-    document: dict[str, Any] = json.loads(change.content)
+    assert change.payload.content is not None
+    assert step.plan_on(state(change.payload.content), frozenset()) is None  # a second run changes nothing
+    document: dict[str, Any] = json.loads(change.payload.content)
     return document
 
 
@@ -66,7 +66,7 @@ def test_other_members_keep_values_and_order(step: JsonMembers, changes: dict[st
 
 def test_the_diff_of_a_formatted_file_shows_only_the_change() -> None:
     content = json.dumps(json.loads(CURRENT), indent=4) + "\n"
-    change = JsonMembers(PATH, {"debug": True}).plan(state(content.encode()))
+    change = JsonMembers(PATH, {"debug": True}).plan_on(state(content.encode()), frozenset())
     assert change is not None
     assert [line for line in change.diff.splitlines()[3:] if line[0] in "+-"] == [
         '-    "debug": false,',
@@ -105,7 +105,7 @@ def test_true_differs_from_1() -> None:
 def test_a_file_that_is_no_json_object_is_refused(content: bytes, reason: str) -> None:
     step = JsonMembers(PATH, included={"insecure-registries": [REGISTRY]})
     with pytest.raises(StepFailed, match=f"^{PATH}: {reason}") as refused:
-        step.plan(state(content))
+        step.plan_on(state(content), frozenset())
     assert refused.value.hint == "correct the file by hand; nothing was changed"
 
 
@@ -131,6 +131,6 @@ def test_a_host_keeps_the_mode_and_gets_a_backup(host: LocalHost, tmp_path: Path
 
 def test_a_missing_directory_is_created() -> None:
     step = JsonMembers("/etc/docker/daemon.json", {"debug": True})
-    change = step.plan(state(None))
+    change = step.plan_on(state(None), frozenset())
     assert change is not None
     assert step.script(change).startswith("mkdir -p /etc/docker || exit 1\n")

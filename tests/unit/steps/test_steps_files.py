@@ -16,7 +16,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from runbook.engine.hosts import Hosts
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import ApplyFailed, StepFailed
 from runbook.hosts.ssh.shell import Piece
 from runbook.steps import Directory, File, Lines, files
@@ -281,7 +281,7 @@ def labels(host: LocalHost, tmp_path: Path, program: Program) -> Callable[[Path]
     return label
 
 
-def steps_of(path: Path) -> list[Step]:
+def steps_of(path: Path) -> list[FactStep]:
     return [File(str(path), "new\n", **MINE), one_line(str(path), "new")]
 
 
@@ -462,10 +462,10 @@ OTHER = st.one_of(st.binary(max_size=12), KEYS.map(lambda key: f"{key}=x".encode
 def test_only_the_given_lines_change_and_only_once(content: bytes, desired: dict[str, str | None]) -> None:
     lines = tuple((re.escape(key) + "=", "" if value is None else f"{key}={value}") for key, value in desired.items())
     step = Lines("/etc/file", lines)
-    change = step.plan(lines_state(content))
-    after = content if change is None else change.content
+    change = step.plan_on(lines_state(content), frozenset())
+    after = content if change is None else change.payload.content
     assert after is not None
-    assert step.plan(lines_state(after)) is None
+    assert step.plan_on(lines_state(after), frozenset()) is None
     keys = tuple(f"{key}=".encode() for key in desired)
     assert [line for line in lines_of(after) if not line.startswith(keys)] == [
         line for line in lines_of(content) if not line.startswith(keys)
@@ -480,7 +480,7 @@ def lines_of(content: bytes) -> list[bytes]:
 
 
 def lines_state(content: bytes) -> str:
-    return ModelHost().write("/etc/file", content).state()
+    return ModelHost().write("/etc/file", content).facts()
 
 
 # directories

@@ -17,10 +17,10 @@ import yaml
 from runbook import steps
 from runbook._util.hashing import sha256
 from runbook.engine.change import Change
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.facts import Unknown
-from runbook.hosts.facts.fact import Fact
+from runbook.hosts.facts.fact import Fact, Probe
 from tests.support.models.host import ModelHost
 
 GOLDEN = Path(__file__).parents[1] / "golden"
@@ -30,13 +30,13 @@ CASES: Mapping[str, dict[str, Any]] = yaml.safe_load((GOLDEN / "steps.yml").read
 CHANGES = [name for name, case in CASES.items() if "change" in case]
 
 
-def step_of(case: Mapping[str, Any]) -> Step:
+def step_of(case: Mapping[str, Any]) -> FactStep:
     [(kind, arguments)] = case["step"].items()
     arguments = {key: tuple(value) if isinstance(value, list) else value for key, value in arguments.items()}
     if kind == "Rpm":
         arguments |= {"file": Path("/srv/artifacts") / arguments["file"], "sha256": ARTIFACT}
     step = getattr(steps, kind)(**arguments)
-    assert isinstance(step, Step)
+    assert isinstance(step, FactStep)
     return step
 
 
@@ -79,8 +79,9 @@ def merged(current: Any, patch: Any) -> Any:
 
 def plan_of(case: Mapping[str, Any]) -> Change | None:
     step = step_of(case)
-    state = model_of(case.get("host", {})).state(case.get("state", ""))
-    return step.plan(state, frozenset(case.get("pending", ())))
+    host = model_of(case.get("host", {}))
+    host.given[Probe] = case.get("state", "")
+    return step.plan_on(host.facts(), frozenset(case.get("pending", ())))
 
 
 def as_case(change: Change) -> dict[str, Any]:
@@ -91,7 +92,7 @@ def as_case(change: Change) -> dict[str, Any]:
         "actions": list(change.actions),
         "gate": change.gate,
         "consequence": change.consequence,
-        "uploads": [upload.remote for upload in change.uploads],
+        "uploads": [upload.remote for upload in change.payload.uploads],
     }
     return {key: value for key, value in fields.items() if value}
 

@@ -54,14 +54,15 @@ def test_a_reading_finds_the_state_and_changes_nothing(
     state = host.probe(step)
     if "state" in case:
         expected = r"[0-9]+(\.[0-9]+)?".join(map(re.escape, case["state"].split("#")))
-        assert re.fullmatch(expected, state), state
+        (printed,) = state.existing(step.needed_facts)
+        assert re.fullmatch(expected, printed), printed
     if "asks" in case:
         assert [type(fact).__name__ for fact in step.needed_facts] == case["asks"]
     if "fails" in case:
         with pytest.raises(StepFailed, match=re.escape(case["fails"])):
-            step.plan(state)
+            step.plan_on(state, frozenset())
     if "plans" in case:
-        change = step.plan(state)
+        change = step.plan_on(state, frozenset())
         assert (change and change.summary) == case["plans"]
         assert case.get("shows", "") in (change.diff if change else "")
     assert sorted(tree.rglob("*")) == before

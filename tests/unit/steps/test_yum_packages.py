@@ -10,8 +10,7 @@ import pytest
 
 from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.change import Change
-from runbook.engine.probing import state_on
-from runbook.engine.step import ANYTHING
+from runbook.engine.step import ANYTHING, plan_alone
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.containers import RunningContainers
@@ -61,7 +60,7 @@ class YumHost:
             ended = self.run(batch.kind.script, *batch.arguments)
             return Fetched(ended.returncode, ended.stdout, ended.stderr)
 
-        return step.plan(state_on(HostFacts(lambda batches: {batch: fetch(batch) for batch in batches}), step))
+        return plan_alone(step, HostFacts(lambda batches: {batch: fetch(batch) for batch in batches}))
 
     def apply(self, step: Package) -> subprocess.CompletedProcess[str]:
         change = self.plan(step)
@@ -96,7 +95,7 @@ def test_the_newest_version_comes_with_the_repositories_that_were_skipped(host: 
     step = Package(ENGINE)
     change = host.plan(step)
     assert change is not None
-    assert change.chosen == NEWEST
+    assert change.review.chosen == NEWEST
     assert change.summary.endswith(
         f"{NEWEST}, the newest without the repositories that gave no packages: base, updates"
     )
@@ -124,7 +123,7 @@ def test_before_its_repository_exists_no_version_is_chosen_and_no_repository_ski
     step = Package(ENGINE)
     change = OFFERED.plan(step, pending)
     assert change is not None
-    assert (change.chosen, change.additions) == ("", [f"{ENGINE}: any version"])
+    assert (change.review.chosen, change.additions) == ("", [f"{ENGINE}: any version"])
     assert (host.run(step.script(change)).returncode, host.installed) == (1, ["policy-1-1"])
 
 

@@ -12,7 +12,7 @@ from runbook._util.concurrency import run_concurrently
 from runbook.engine.applying.fetching import host_facts
 from runbook.engine.change import Change
 from runbook.engine.modes import Mode
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import EndpointUnreachable, RunbookError
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.files import PathStatus
@@ -35,7 +35,7 @@ _machines: dict[tuple[Login, tuple[str, ...]], MachineReport] = {}
 _silent_until: dict[Login, float] = {}
 
 
-def connection_file(site: Site, *, as_found: bool = True) -> tuple[Step, ...]:
+def connection_file(site: Site, *, as_found: bool = True) -> tuple[FactStep, ...]:
     """Return the steps for /etc/mesos/zk (1.1), the ZooKeeper URL that Mesos and Marathon read at start.
 
     `as_found`: an adopted host may keep another file, or none. It must not if a daemon is about to depend on the file.

@@ -6,11 +6,10 @@ from collections.abc import Sequence
 
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import Hosts
-from runbook.engine.probing import plan_alone
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep, plan_alone
 
 
-def in_place(hosts: Hosts, host: str, settings: Sequence[Step], hint: str) -> CheckOutcome:
+def in_place(hosts: Hosts, host: str, settings: Sequence[FactStep], hint: str) -> CheckOutcome:
     """Check that none of the steps in `settings` would change `host`. Raises HostUnreachable and StepFailed."""
     facts = hosts.reading(host)
     facts.load(fact for step in settings for fact in step.needed_facts)

@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from runbook.engine.change import Change
-from runbook.engine.fact_step import FactStep
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.daemons import daemon_processes, main_pid
 from runbook.hosts.facts.fact import AnyFact
@@ -24,7 +23,7 @@ from runbook.steps.units import ReportOnlyStep, SafePaths
 
 
 @dataclass(frozen=True)
-class StrayDaemons(FactStep, ReportOnlyStep):
+class StrayDaemons(ReportOnlyStep):
     """A report of the processes of a daemon that run outside its unit. Nothing is stopped.
 
     `names` matches the name of such a process, and `word` one word of its command line; both are regular expressions.
@@ -86,7 +85,7 @@ class DaemonPaths(SafePaths):
 
 
 @dataclass(frozen=True)
-class ForeignFlags(FactStep, ReportOnlyStep):
+class ForeignFlags(ReportOnlyStep):
     """A report of the flags and variables that no parameter names, with their files. Nothing is removed."""
 
     flags: FlagSource
@@ -119,7 +118,7 @@ class ForeignFlags(FactStep, ReportOnlyStep):
 
 
 @dataclass(frozen=True)
-class OwnUnit(FactStep, ReportOnlyStep):
+class OwnUnit(ReportOnlyStep):
     """A daemon that runs under the expected unit, or not at all. Otherwise the step fails, before a stop or a start."""
 
     flags: FlagSource

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from runbook.engine.change import Change
-from runbook.engine.fact_step import FactStep
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact

@@ -14,8 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from runbook.engine.change import Change
-from runbook.engine.fact_step import FactStep
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import ServiceError, StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
@@ -99,7 +98,7 @@ OPEN = Protection()
 
 
 @dataclass(frozen=True)
-class AsksForCredentials(FactStep, ReportOnlyStep):
+class AsksForCredentials(ReportOnlyStep):
     """A daemon that is configured to ask for credentials. Otherwise the step fails, so that none starts unprotected.
 
     `names`: flags and variables, any one of which shows that. `parameter`: the field that describes it as protected.
@@ -149,7 +148,7 @@ def without_digest(text: str) -> str:
     return DIGEST.sub("", text)
 
 
-def url_file(path: str, url: str, parameter: str, *, as_found: bool = False) -> Step:
+def url_file(path: str, url: str, parameter: str, *, as_found: bool = False) -> FactStep:
     """Return the step for a file that contains a `zk://` URL. `parameter`: the field with the URL's digest.
 
     `as_found`: an adopted host may keep another content, or stay without the file.
@@ -217,7 +216,7 @@ class _PrivateUrl(Lines):
     def script(self, change: Change) -> str:
         return (
             self._build_write_script(change, "0600", "root:root")
-            if change.observed == "absent"
+            if change.payload.observed == "absent"
             else super().script(change)
         )
 

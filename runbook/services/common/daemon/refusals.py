@@ -7,9 +7,8 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 
 from runbook.engine.change import Change
-from runbook.engine.fact_step import FactStep
 from runbook.engine.hosts import Hosts
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts, Unknown
 from runbook.services.common.daemon.costs import refuse_identity_changes
@@ -27,7 +26,7 @@ from runbook.steps.units import ReportOnlyStep
 
 
 @dataclass(frozen=True)
-class RefusedSettings(FactStep, ReportOnlyStep):
+class RefusedSettings(ReportOnlyStep):
     """Settings that are unknown, or cannot be put in force. The step fails, so that those after it are skipped."""
 
     unit: str
@@ -50,9 +49,9 @@ class RefusedSettings(FactStep, ReportOnlyStep):
 def steps_by_host(
     source: FlagSource,
     hosts: Hosts,
-    steps: Callable[[HostParameters, Flags], Sequence[Step]],
+    steps: Callable[[HostParameters, Flags], Sequence[FactStep]],
     others: Mapping[Role, FlagSource] | None = None,
-) -> Callable[[HostParameters], Sequence[Step]]:
+) -> Callable[[HostParameters], Sequence[FactStep]]:
     """Read a daemon on all `hosts` once. Return a function that gives a host's `steps`, or its refusal.
 
     `others`: the daemons of other roles that share a znode with it.
@@ -60,7 +59,7 @@ def steps_by_host(
     read = Flags.ask(source, hosts)
     refused = refusals(hosts, read, others or {})
 
-    def of_host(host: HostParameters) -> Sequence[Step]:
+    def of_host(host: HostParameters) -> Sequence[FactStep]:
         flags = seen_from(hosts.site, host, read[host.name])
         return unless_refused(flags, lambda: steps(host, flags), refused.get(host.name))
 
@@ -68,8 +67,8 @@ def steps_by_host(
 
 
 def unless_refused(
-    flags: Flags, steps: Callable[[], Sequence[Step]], refusal: StepFailed | None = None
-) -> tuple[Step, ...]:
+    flags: Flags, steps: Callable[[], Sequence[FactStep]], refusal: StepFailed | None = None
+) -> tuple[FactStep, ...]:
     """Return `steps`; or only `RefusedSettings` if the daemon is unknown, there is a `refusal`, or they raise one."""
     try:
         flags.require_known()

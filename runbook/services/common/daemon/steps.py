@@ -18,9 +18,8 @@ from typing import Self
 from runbook._util.wording import plural
 from runbook.engine.change import Change
 from runbook.engine.diff import Differences, unified_diff
-from runbook.engine.fact_step import FactStep
 from runbook.engine.restartable import DaemonReading
-from runbook.engine.step import ANYTHING
+from runbook.engine.step import ANYTHING, FactStep
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
@@ -177,7 +176,7 @@ class PackagedDaemon(Service):
             return change
         effect = "the restart activates" if "restart" in change.actions else "the start may activate"
         if "restart" in change.actions and self._find_newer_inputs(host, pending).package:
-            change = replace(change, irreversible=f"the package {self.package} is replaced")
+            change = change.as_irreversible(f"the package {self.package} is replaced")
         waiting = [file.path for file in self.waiting_drop_ins(host)]
         consequence = f"{effect} {', '.join(waiting)}, which the runbook did not write"
         return add_foreign_gate(change, [f"drop-in: {path}" for path in waiting], consequence)

@@ -32,7 +32,7 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.services.common.daemon.costs import refuse_identity_changes
 from runbook.services.common.daemon.flag_source import ZK_FILE, ConfiguredFlag, Edit, FlagSource, is_variable
@@ -455,7 +455,7 @@ def _extract_credentials(url: str) -> str:
 # steps
 
 
-def write(edits: Sequence[Edit], flags: Flags, files: Sequence[Step] = ()) -> Iterator[Step]:
+def write(edits: Sequence[Edit], flags: Flags, files: Sequence[FactStep] = ()) -> Iterator[FactStep]:
     """Yield the steps that make `edits`: directories first, then files of flags, then files of variables.
 
     `files`: steps to use instead of the default one for the path that they touch.
@@ -472,7 +472,9 @@ def write(edits: Sequence[Edit], flags: Flags, files: Sequence[Step] = ()) -> It
         yield from _build_variable_steps(path, edits, flags, special.get(path))
 
 
-def _build_variable_steps(path: str, edits: Sequence[Edit], flags: Flags, special: Step | None) -> Iterator[Step]:
+def _build_variable_steps(
+    path: str, edits: Sequence[Edit], flags: Flags, special: FactStep | None
+) -> Iterator[FactStep]:
     """Yield the steps for those of the edits that are in the file of variables `path`.
 
     If `special` is a `Lines` step, a copy of it writes the lines.
@@ -487,7 +489,7 @@ def _build_variable_steps(path: str, edits: Sequence[Edit], flags: Flags, specia
         yield Lines(path, lines)
 
 
-def _build_file_step(edit: Edit, flags: Flags) -> Step:
+def _build_file_step(edit: Edit, flags: Flags) -> FactStep:
     """Return the step that writes or removes the file of one flag."""
     if edit.value is None:
         return Absent(edit.path)

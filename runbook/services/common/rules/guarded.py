@@ -11,7 +11,7 @@ from typing import Protocol
 
 from runbook.cluster.causes import ExaminedCluster
 from runbook.cluster.cluster import question
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangePayload
 from runbook.engine.checks import CheckOutcome
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
@@ -50,7 +50,7 @@ def refused_start(
         guard = kind(cluster, cluster.host(host)).guard()
         if guard is None:
             return None
-        start = Change("start", observed="\n".join(written), actions=("start",))
+        start = Change("start", actions=("start",), payload=ChangePayload(pending=frozenset(written)))
         outcomes = (precondition.probe() for precondition in guard(host, start))
         return next((outcome for outcome in outcomes if not outcome.holds), None)
 

@@ -315,12 +315,12 @@ def guarded(change: Change, site: Site, *transitions: AppTransition) -> Change:
     rows = [row for transition in concerned for row in transition.rows(site.names)]
     return replace(
         change,
-        observed=fingerprint(concerned),
         consequence=". ".join([change.consequence or change.summary, *descriptions]),
         evidence=pd.DataFrame(rows, columns=["task", "host", "data", "afterwards"]),
+        payload=replace(change.payload, observed=fingerprint(concerned)),
     )
 
 
 def fingerprint(transitions: Sequence[AppTransition]) -> str:
-    """Return the hash of the tasks and data that the transitions concern. `guarded` puts it into `Change.observed`."""
+    """Return the hash of the tasks and data that the transitions concern. `guarded` puts it into the change."""
     return sha256(json.dumps([list(transition.rows({})) for transition in transitions]).encode())

@@ -147,7 +147,7 @@ class AppStep(ApiStep[Marathon, State]):
         """
         transition = self._with_writers(self.transition(current))
         configured = current.get("versionInfo", {}).get("lastConfigChangeAt", "")  # the diff masks each variable
-        change = guarded(replace(change, version=configured), self.site, transition)
+        change = guarded(replace(change, review=replace(change.review, version=configured)), self.site, transition)
         transition = replace(transition, restarts=False) if only_scales else transition
         definitions = (current, transition.desired or {})
         demonstration = self.site.improvements.drills and all(is_demonstration(self.name, app) for app in definitions)
@@ -175,9 +175,9 @@ class AppStep(ApiStep[Marathon, State]):
 
     def _require_as_planned(self, transition: AppTransition, change: Change) -> Sequence[Precondition]:
         """Return a failing precondition if the change now concerns other data or tasks than planned."""
-        if change.observed or transition.gate is None:  # otherwise it is refused, whoever else writes
+        if change.payload.observed or transition.gate is None:  # otherwise it is refused, whoever else writes
             transition = self._with_writers(transition)
-        if transition.gate is None or change.observed == fingerprint([transition]):
+        if transition.gate is None or change.payload.observed == fingerprint([transition]):
             return ()
         hint = "repeat this command; a step of your own must return its change through `guarded`"
         outcome = CheckOutcome(False, transition.describe(self.site.names), hint=hint, final=True)

@@ -74,7 +74,7 @@ class OwnApp(DeployedApp):
         if self.room is not None and transition.desired is not None and transition.starts:
             fit = self.room.take(transition.desired, current, restarts=transition.restarts)
             parts.append(str(fit))
-            change = replace(change, lacks_room=bool(fit.lacks))
+            change = replace(change, review=replace(change.review, lacks_room=bool(fit.lacks)))
         return replace(change, summary="; ".join(parts))
 
     def validate(self, state: tuple[App | None, list[AppDifference]]) -> None:

@@ -118,7 +118,7 @@ class CrashDrill:
     def kill(self, hosts: Hosts) -> int:
         """Kill the task's process group over SSH, add the kill to the host's state file, and return the shell's pid.
 
-        Raises StepFailed and HostUnreachable. It is no `Step`: there is no desired state, Marathon replaces the task.
+        Raises StepFailed and HostUnreachable. It is no step: there is no desired state, Marathon replaces the task.
         """
         label = f"kill the process of {self.task['id']}"
         begin_change(self.host, label)

@@ -19,7 +19,7 @@ from runbook.engine.checks import Precondition
 from runbook.engine.diff import Differences
 from runbook.engine.hosts import Hosts
 from runbook.engine.results import ApplyResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.facts import Found, HostFacts
 from runbook.hosts.facts.daemons import replaced_libraries
@@ -129,7 +129,7 @@ def desired(site: Site, host: HostParameters) -> DesiredSettings:
     return own_settings(flags) | found_settings(site, host, "marathon")
 
 
-def written(site: Site, edits: Sequence[Edit], flags: Flags) -> tuple[Step, ...]:
+def written(site: Site, edits: Sequence[Edit], flags: Flags) -> tuple[FactStep, ...]:
     """Return the steps that write `edits`. Up to 1.4, the last moves rpm's leftovers away, and fails at a bad flag."""
     source, urls = flag_source(site), [edit for edit in edits if edit.name in _DIGESTS and not edit.variable]
     digests = tuple((f"MARATHON_{name.upper()}", parameter) for name, parameter in _DIGESTS.items())
@@ -142,7 +142,7 @@ def written(site: Site, edits: Sequence[Edit], flags: Flags) -> tuple[Step, ...]
 
 def start_steps(
     site: Site, host: HostParameters, flags: Flags, afresh: Afresh = Cluster, *, awaits_mesos: bool = False
-) -> tuple[Step, ...]:
+) -> tuple[FactStep, ...]:
     """Return the steps of 4.2: write the settings, report drift and correct permissions, then run the daemon.
 
     Raises StepFailed if the settings cannot be put in force.
@@ -194,7 +194,7 @@ def flag_source(site: Site) -> packagings.MarathonPackaging:
     )
 
 
-def drift(site: Site, flags: Flags) -> tuple[Step, ...]:
+def drift(site: Site, flags: Flags) -> tuple[FactStep, ...]:
     """Return the steps against changes made outside the runbook. Only `DaemonPaths` repairs: owners and modes.
 
     The others report an edited unit, undeclared flags and processes outside the unit. With `marathon.credentials`, the
@@ -334,7 +334,7 @@ def restart_stalled(hosts: Hosts) -> ApplyResult | None:
     Raises ApplyFailed, CheckFailed and GateRefused.
     """
 
-    def restart(host: HostParameters) -> list[Step]:
+    def restart(host: HostParameters) -> list[FactStep]:
         return [replace(service(hosts.site, host, reading_over(hosts)), only_if_stalled=True)]
 
     stalled = stalls.stalled_hosts(hosts)

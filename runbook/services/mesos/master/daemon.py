@@ -15,7 +15,7 @@ from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.modes import Mode
 from runbook.engine.results import ApplyResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import RunbookError
 from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.daemon.flags import Flags
@@ -71,7 +71,7 @@ class MasterDaemon(MesosDaemon):
     def _select_settings(self, section: str) -> HostSettings:
         return partial(steps.master_settings, self.site, names=steps.SECTIONS[section])
 
-    def _bind_host_flags(self, settings: HostSettings) -> Callable[[HostParameters], Sequence[Step]]:
+    def _bind_host_flags(self, settings: HostSettings) -> Callable[[HostParameters], Sequence[FactStep]]:
         """Read the masters' flags. Return a function that gives the steps of `settings` for a host, or a refusal."""
         slaves = flag_source(SLAVE, self.site)
         return steps_by_host(flag_source(MASTER, self.site), self.hosts, settings, {"mesos_slave": slaves})
@@ -93,11 +93,13 @@ class MasterDaemon(MesosDaemon):
             display(replace(unavailable(mode, error), caption="the current leader, which is restarted last"))
             return False
 
-    def _build_start_steps(self, host: HostParameters, flags: Flags, leaderless: bool, upgrade: bool) -> Sequence[Step]:
+    def _build_start_steps(
+        self, host: HostParameters, flags: Flags, leaderless: bool, upgrade: bool
+    ) -> Sequence[FactStep]:
         """Return the steps that start a master; in an upgrade or a plan, also those of its package and settings."""
         site = self.site.on(host)
         includes_setup = upgrade or self.hosts.mode is Mode.PLAN  # a plan has restarts for pending changes
-        installation: list[Step] = []
+        installation: list[FactStep] = []
         if upgrade:
             installation.append(OwnUnit(flags.source))
         if includes_setup:
@@ -108,7 +110,7 @@ class MasterDaemon(MesosDaemon):
         )
         return (*installation, *start)
 
-    def guard_service(self, host: HostParameters, step: Service | CommandService) -> Step:
+    def guard_service(self, host: HostParameters, step: Service | CommandService) -> FactStep:
         """Wrap `step` in the guards of a master's start or, if it is not to run, of its permanent stop."""
         if step.running:
             return JudgedStep(step, steps.master_service(self.site, afresh=self.afresh, host=host))

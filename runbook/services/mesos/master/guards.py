@@ -69,7 +69,7 @@ class MasterGuard:
         if not starts(change):
             return (configured,)
         spared = Precondition(f"the cluster can do without {host}", partial(self._check_can_spare, host))
-        if change.is_rollback:
+        if change.undo.is_rollback:
             return (replace(spared, probe=partial(self._check_rollback, host)),)
         if interrupts(change):
             spared = replace(spared, probe=partial(self._check_restart, host))

@@ -12,7 +12,7 @@ from functools import partial
 
 from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.change import Change
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.files import text_of
@@ -45,7 +45,7 @@ _MOVED_LOG = "the master's log has moved"
 _NEW_QUORUM = "the quorum changes"
 
 
-def without_master(host: HostParameters, site: Site | None = None) -> tuple[Step, ...]:
+def without_master(host: HostParameters, site: Site | None = None) -> tuple[FactStep, ...]:
     """Return the steps that stop and disable mesos-master on a host without the role; none if the host has the role.
 
     An extra master can corrupt the replicated log. It is stopped only if the masters of `site` keep their quorum.
@@ -111,7 +111,7 @@ class Quorum(File):
         consequence = quorum_consequence(int(before), desired)
         if change is None:
             return None
-        return replace(change, gate=QUORUM, consequence=consequence, irreversible=_NEW_QUORUM, is_secret=False)
+        return replace(change, gate=QUORUM, consequence=consequence).as_irreversible(_NEW_QUORUM).keeping_copies()
 
 
 @dataclass(frozen=True)
@@ -167,7 +167,7 @@ class WorkDir(File):
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Return the file's change, or None. Raises StepFailed if the log replica is only in the old directory."""
         change = super().plan_on(host, pending)
-        if change is None or change.content is None:
+        if change is None or change.payload.content is None:
             return change
         before = self.in_force or (text_of(host, self.path) or "").partition("\n")[0]
         desired = self._bytes.decode().strip()
@@ -178,13 +178,13 @@ class WorkDir(File):
                 f"mv {quote(before)}/replicated_log {quote(desired)}/; then repeat this command",
             )
         if before != desired and has_replica(host, desired):
-            return replace(change, irreversible=_MOVED_LOG, is_secret=False)
+            return change.as_irreversible(_MOVED_LOG).keeping_copies()
         return change
 
 
 def master_settings(
     site: Site, host: HostParameters, flags: Flags, names: Collection[str] | None = None
-) -> tuple[Step, ...]:
+) -> tuple[FactStep, ...]:
     """Return the steps that write a master's flags with parameters of their own: those with these `names`, or all.
 
     Raises StepFailed if they cannot be put in force.
@@ -194,9 +194,9 @@ def master_settings(
     return _build_file_steps(site, edits_for(desired, flags), flags, with_url="zk" in desired)
 
 
-def _build_file_steps(site: Site, edits: Sequence[Edit], flags: Flags, *, with_url: bool) -> tuple[Step, ...]:
+def _build_file_steps(site: Site, edits: Sequence[Edit], flags: Flags, *, with_url: bool) -> tuple[FactStep, ...]:
     """Return the steps that write `edits`, with guards for the quorum and the work_dir. Raises StepFailed."""
-    guarded: list[Step] = []
+    guarded: list[FactStep] = []
     values = {edit.name: edit.value for edit in edits if edit.value is not None}
     if "quorum" in values:
         quorum, work_dir = flags.value("quorum") or "", flags.value("work_dir") or site.mesos.master.work_dir
@@ -218,7 +218,7 @@ def master_start(
     afresh: Afresh = Cluster,
     leaderless: bool = False,
     configures: bool = False,
-) -> tuple[Step, ...]:
+) -> tuple[FactStep, ...]:
     """Return the steps that write a master's declared flags, handle `drift`, start it, and stop an unwanted slave.
 
     `configures`: they include those of `master_settings`. Raises StepFailed as that does. Declared flags are written in

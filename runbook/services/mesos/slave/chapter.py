@@ -18,7 +18,7 @@ from runbook.cluster.causes import Area
 from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckResult
 from runbook.engine.results import ApplyResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import RunbookError, StepFailed
 from runbook.run.chapter import section
 from runbook.services.common import logs
@@ -116,7 +116,7 @@ class MesosSlaves(MesosChapter):
         work_dir = directories(self.site, SLAVE, "work_dir")
         flags = Flags.ask(work_dir.source, self.members)
 
-        def steps_for(host: HostParameters) -> list[Step]:
+        def steps_for(host: HostParameters) -> list[FactStep]:
             try:
                 work_dirs = (*work_dir.of(flags[host.name]), self.site.on(host).mesos.slave.work_dir, DEFAULT_WORK_DIR)
             except StepFailed as error:

@@ -20,7 +20,7 @@ from runbook.engine.gates.limit import part_of_a_change
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
 from runbook.engine.results import ApplyResult
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.events import Note, emit_note
 from runbook.hosts.facts import HostFacts, Unknown
@@ -112,7 +112,7 @@ class SlaveDaemon(MesosDaemon):
         yield "3.1", self._compare_package
         yield "3.2", self.start
 
-    def guard_service(self, host: HostParameters, step: Service | CommandService) -> Step:
+    def guard_service(self, host: HostParameters, step: Service | CommandService) -> FactStep:
         steps = self._list_start_steps(host) if step.running else without_slave(without_roles(host))
         return JudgedStep(step, self._pick_service(steps))
 
@@ -146,7 +146,7 @@ class SlaveDaemon(MesosDaemon):
 
     def _list_start_steps(
         self, host: HostParameters, upgrade: bool = False, refusal: StepFailed | None = None
-    ) -> Sequence[Step]:
+    ) -> Sequence[FactStep]:
         """Return the steps that configure and start the slave of a host. This uses up its forecast in `unused`."""
         forecast = self._take_forecast(host.name)
         named_at_gate = {task.id for task in forecast.endangered(self.destructive)}

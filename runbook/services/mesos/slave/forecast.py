@@ -21,7 +21,7 @@ from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
-from runbook.engine.probing import plan_alone
+from runbook.engine.step import plan_alone
 from runbook.errors import RunbookError, StepFailed
 from runbook.hosts.facts import Found, HostFacts, Unknown
 from runbook.hosts.facts.files import PathStatus

@@ -22,7 +22,7 @@ from runbook.services.mesos.slave.effect import Forecast
 from runbook.services.mesos.slave.forecast import forecasts
 from runbook.services.mesos.slave.reset import RESET, describe_loss, latest_path
 from runbook.site import Site
-from runbook.steps.services import pending_paths, starts
+from runbook.steps.services import starts
 
 Observer = Callable[[Forecast], None]
 
@@ -55,7 +55,7 @@ class SlaveGuard:
         """
         if not starts(change):
             return ()
-        if change.is_rollback:  # the former settings are those of its registration
+        if change.undo.is_rollback:  # the former settings are those of its registration
             return ()
         has_settings = partial(settings_in_place, self.site, self.afresh, host, self.settings, change, SLAVE)
         return (
@@ -75,7 +75,7 @@ class SlaveGuard:
         if forecast.problem:
             return CheckOutcome(False, f"could not determine its registration: {forecast.problem}")
         if forecast.slave_id and forecast.differences:
-            if latest_path(forecast.work_dir) in pending_paths(change):
+            if latest_path(forecast.work_dir) in change.payload.pending:
                 return CheckOutcome(True, "its registration is removed first")
             text = f"Mesos refuses {'; '.join(map(str, forecast.differences))}"
             return CheckOutcome(False, text, hint=ask_for_reset, final=True, left_to_chapter=True)

@@ -18,7 +18,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from runbook.engine.change import Change
-from runbook.engine.fact_step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
@@ -35,7 +34,7 @@ _PACKAGINGS = {"slave": "mesosphere", "agent": "apache"}
 
 
 @dataclass(frozen=True)
-class SlavePackaging(FactStep, ReportOnlyStep):
+class SlavePackaging(ReportOnlyStep):
     """The installed package, which must be of the kind that the parameters imply. The step fails otherwise."""
 
     mesos: MesosParameters

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
 from runbook._util.wording import plural
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangePayload, ChangeReview
 from runbook.engine.checks import Precondition
-from runbook.engine.fact_step import FactStep
 from runbook.engine.gates.tasks import TaskListing
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import HostFacts
@@ -91,11 +91,11 @@ class ResetSlaveMetadata(FactStep):
         return Change(
             summary,
             self._build_diff(),
-            observed=self.slave_id,
-            lists_tasks=True,
             listings=listings,
             gate=RESET,
             consequence=f"{loss}; Mesos refuses {'; '.join(map(str, self.differences))}",
+            payload=ChangePayload(observed=self.slave_id),
+            review=ChangeReview(lists_tasks=True),
         )
 
     def _build_diff(self) -> str:
@@ -115,7 +115,7 @@ class ResetSlaveMetadata(FactStep):
         """Return the sh text that stops the slave and removes the link, unless the slave has a new id by then."""
         return (
             f"latest=$(readlink {quote(self.path)} 2>/dev/null)\n"
-            f'[ "${{latest##*/}}" = {quote(change.observed)} ] || {{\n'
+            f'[ "${{latest##*/}}" = {quote(change.payload.observed)} ] || {{\n'
             '  echo "the slave registered again in the meantime: run this again" >&2; exit 1\n}\n'
             f"{MAIN}systemctl stop {SLAVE} || exit 1\n"
             f"{MAIN}rm -f -- {quote(self.path)}\n"
@@ -233,7 +233,12 @@ class EndSlaveTasks(EndLeftoverTasks):
         if change is None:
             return None
         consequence = f"these are ended before the slave registers again: {', and '.join(doomed)}"
-        return replace(change, consequence=consequence, lists_tasks=True, listings=listings_of(executors))
+        return replace(
+            change,
+            consequence=consequence,
+            listings=listings_of(executors),
+            review=replace(change.review, lists_tasks=True),
+        )
 
     def _may_get_tasks(self, host: HostFacts) -> bool:
         """Return whether the slave still runs under the registration that is about to be reset."""

@@ -15,7 +15,7 @@ from dataclasses import replace
 
 from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.modes import Mode
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.services.common.daemon.costs import INTERRUPT
 from runbook.services.common.daemon.desired import seen_from
@@ -54,7 +54,7 @@ def slave_service(
     that need a reset. `afresh` and `observe` are those of `SlaveGuard`. `edits`: what earlier steps write.
     """
 
-    def build_required_files(member: HostParameters, flags: Flags) -> Sequence[Step]:
+    def build_required_files(member: HostParameters, flags: Flags) -> Sequence[FactStep]:
         """Return the steps for the files that a slave must have before it may start."""
         desired = dict(desired_slave(site, member, docker=True))
         del desired["containerizers"]  # they depend on whether Docker is installed
@@ -90,7 +90,7 @@ def start_steps(
     destructive: bool = False,
     upgrade: bool = False,
     refusal: StepFailed | None = None,
-) -> Sequence[Step]:
+) -> Sequence[FactStep]:
     """Return the steps that configure and start the slave of a host.
 
     If the forecast requires a reset, the reset comes first, so that nothing is written if its gate is refused. The
@@ -118,7 +118,7 @@ def start_steps(
     if flags.elsewhere and (reset or upgrade):  # both would act on the package's unit, which does not run this slave
         return (OwnUnit(flags.source),)
 
-    def build_steps() -> Sequence[Step]:
+    def build_steps() -> Sequence[FactStep]:
         """Return the steps in order: package, reset, files of flags, and the service. Raises StepFailed."""
         edits = slave_edits(site, host, flags, docker=forecast.docker)
         service: Service = slave_service(site, host, afresh=afresh, observe=observe, edits=edits)
@@ -127,7 +127,7 @@ def start_steps(
             service = replace(service, irreversible="the slave's registration is reset")
         if forecast.may_be_removed:
             service = replace(service, may_end_once=True)
-        package: Sequence[Step] = ()
+        package: Sequence[FactStep] = ()
         if upgrade or mode is Mode.PLAN:
             package = install(site, UpgradeOrder(site, "mesos_slave", afresh, lambda *_: [leader_precondition(site)]))
         return (
@@ -144,7 +144,7 @@ def start_steps(
     return unless_refused(flags, build_steps, refusal)
 
 
-def _build_reset_steps(site: Site, forecast: Forecast) -> Sequence[Step]:
+def _build_reset_steps(site: Site, forecast: Forecast) -> Sequence[FactStep]:
     """Return the steps that end a slave's tasks and delete its registration, as far as its new id needs that.
 
     There are none if it keeps its id or is not started.

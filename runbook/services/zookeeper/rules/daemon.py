@@ -10,7 +10,7 @@ from functools import cached_property
 
 from runbook.cluster.causes import Area, ExaminedCluster, KnownCause
 from runbook.cluster.causes.rule import Rule
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangePayload
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.files import PathStatus
@@ -142,10 +142,10 @@ class ZooKeeperOnHost(HostDaemon):
 
     def change_by_chapter(self) -> Change:
         """Return the start or restart that chapter 1 would make after writing myid and zoo.cfg, for the guard."""
-        written = "\n".join([myid_path(self.site), zoo_cfg_path(self.site)])
+        written = frozenset({myid_path(self.site), zoo_cfg_path(self.site)})
         if self.process is None:
-            return Change("start", observed=written, actions=("start",))
-        return Change("restart", observed=written, actions=("stop", "start"))
+            return Change("start", actions=("start",), payload=ChangePayload(pending=written))
+        return Change("restart", actions=("stop", "start"), payload=ChangePayload(pending=written))
 
     def require_former_state(self) -> None:
         """Raise StepFailed if the member has no data files, and the others have no quorum from which to copy them."""

@@ -75,8 +75,8 @@ def test_its_software_is_usable(source: str) -> None:
     software = Software.read(Path("out/software"))
     change = ModelHost().plan(Package("runbook-sample", "1.0-1", software=software))
     assert change is not None
-    assert len(change.uploads) == 2
-    for upload in change.uploads:
+    assert len(change.payload.uploads) == 2
+    for upload in change.payload.uploads:
         assert file_sha256(upload.local) == upload.sha256
         assert list(parsed([upload.local.read_bytes()], parse_package, "fixture"))
     [image] = software.contents.images

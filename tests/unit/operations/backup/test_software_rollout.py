@@ -11,7 +11,7 @@ import pytest
 
 from runbook.engine.change import Change
 from runbook.engine.hosts import Output
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import ParameterError, StepFailed
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts.containers import RunningContainers
@@ -78,10 +78,10 @@ def installed(host: LocalHost, program: Callable[[str, str], None], tmp_path: Pa
 
 def uploads(change: Change | None) -> list[str]:
     assert change is not None
-    return [upload.local.stem for upload in change.uploads]
+    return [upload.local.stem for upload in change.payload.uploads]
 
 
-def mesos_package(site: Site) -> Step:
+def mesos_package(site: Site) -> FactStep:
     return mesos.install(site)[-1]
 
 
@@ -110,7 +110,8 @@ def test_a_package_comes_with_the_dependencies_that_the_host_lacks(
     assert change is not None
     assert uploads(change) == ["mesos", "subversion"]
     assert (
-        step.script(change) == f"{MAIN}rpm -Uvh --oldpackage {' '.join(upload.remote for upload in change.uploads)}\n"
+        step.script(change)
+        == f"{MAIN}rpm -Uvh --oldpackage {' '.join(upload.remote for upload in change.payload.uploads)}\n"
     )
     installed.write_text(f"mesos {MESOS}\n")
     assert host.plan(step) is None
@@ -166,8 +167,8 @@ def test_images_of_undeclared_apps_are_loaded_but_never_replace_one(load: Load) 
     site = load(hosts=hosts)
     _, shop = docker.image_steps(site, site.hosts[1])
     assert shop.tag == "shop:latest"
-    assert len(uploads(shop.plan(with_image("").state()))) == 1
-    assert shop.plan(with_image(f"sha256:{'f' * 64}").state()) is None
+    assert len(uploads(shop.plan_on(with_image("").facts(), frozenset()))) == 1
+    assert shop.plan_on(with_image(f"sha256:{'f' * 64}").facts(), frozenset()) is None
 
 
 @pytest.mark.parametrize(

@@ -69,8 +69,8 @@ class PrivateRpm:
         step = Package("mesos", software=Software(self.top, SoftwareContents(packages=tuple(saved))))
         change = self.host.plan(step)
         assert change is not None
-        in_place = tuple(replace(upload, remote=str(upload.local)) for upload in change.uploads)
-        frame = self.host.make(step, replace(change, uploads=in_place))
+        in_place = tuple(replace(upload, remote=str(upload.local)) for upload in change.payload.uploads)
+        frame = self.host.make(step, replace(change, payload=replace(change.payload, uploads=in_place)))
         assert frame.status == 0, frame
         assert self.host.plan(step) is None
 

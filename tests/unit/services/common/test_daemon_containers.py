@@ -237,7 +237,7 @@ def test_an_own_step_does_not_replace_the_container_of_a_daemon(on: Callable[...
     step = Container("box", "vendor/zookeeper:2", {2181: 2181})
     with pytest.raises(StepFailed, match="does not change the container of a daemon"):
         guarded_plan(on(host), host, step)
-    assert Container("other", "nginx:1").unguarded_roles(SITE, host.state()) == ()
+    assert Container("other", "nginx:1").unguarded_roles(SITE, host.facts()) == ()
 
 
 def test_a_hung_docker_is_not_restarted_below_a_daemon() -> None:

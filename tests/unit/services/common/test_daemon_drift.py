@@ -11,13 +11,13 @@ from pathlib import Path
 import pytest
 
 from runbook.engine.change import Change
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.services.common.daemon.drift import DaemonPaths, StrayDaemons
 from tests.support.hosts.local import ME, PRESENT, LocalHost, write_program
 from tests.support.models.host import ModelHost
 
 
-def planned(step: Step, directory: Path, unit: str) -> Change | None:
+def planned(step: FactStep, directory: Path, unit: str) -> Change | None:
     """Plan a step on a host whose `systemctl show` prints `unit`."""
     write_program(directory / "bin", "systemctl", f"printf '%s\\n' LoadState=loaded ActiveState=active {unit}")
     environment = {"PATH": f"{directory}/bin:{os.environ['PATH']}"}

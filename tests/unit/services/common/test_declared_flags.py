@@ -14,7 +14,7 @@ import pytest
 from runbook.engine.change import Change
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import ApplyFailed, ParameterError, StepFailed
 from runbook.hosts.facts.system import HelpText
 from runbook.hosts.facts.units import SystemdVersion
@@ -60,7 +60,7 @@ def read(parameters: Site, unit: str, host: ModelHost) -> Flags:
     return seen_from(parameters, parameters.hosts[0], flags)
 
 
-def steps(flags: Flags) -> Sequence[Step]:
+def steps(flags: Flags) -> Sequence[FactStep]:
     return [step for step in write(edits_for(flags.declared, flags), flags) if not isinstance(step, Directory)]
 
 
@@ -72,8 +72,8 @@ def applied(unit: str, host: ModelHost, declared: dict[str, object], version: st
         if change and isinstance(step, Absent):
             changed[host.files.pop(step.path).path] = None
         elif change:
-            changed[step.path] = change.content.decode()
-            host.write(step.path, change.content.decode())
+            changed[step.path] = change.payload.content.decode()
+            host.write(step.path, change.payload.content.decode())
     flags = read(parameters, unit, host)
     for name, setting in flags.declared.items():
         assert flags.next_value(name) == (setting and setting.value)

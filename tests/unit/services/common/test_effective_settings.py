@@ -18,7 +18,7 @@ import pytest
 
 from runbook._util.hashing import sha256
 from runbook.engine.hosts import Hosts
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import HostUnreachable, StepFailed
 from runbook.hosts.facts import Unknown
 from runbook.hosts.facts.units import ManagerEnvironment
@@ -86,7 +86,7 @@ def hosts(host: ForeignHost, monkeypatch: pytest.MonkeyPatch) -> Iterator[Hosts]
     routes.forget()
 
 
-def settings(flags: Flags) -> tuple[Step, ...]:
+def settings(flags: Flags) -> tuple[FactStep, ...]:
     return daemon_settings.settings(SITE, flags)
 
 
@@ -168,7 +168,7 @@ def test_a_flag_of_a_foreign_wrapper_is_refused_with_its_place(host: ForeignHost
     host.wrapper(*map(shlex.quote, WORDS), "--port=6000")
     (step,) = settings(host.flags())
     with pytest.raises(StepFailed, match=f"{WRAPPER}: --port of mesos-slave is 6000, expected 5051"):
-        step.plan("")
+        step.plan_on(ModelHost().facts(), frozenset())
 
 
 def test_a_variable_of_the_start_script_gets_no_second_place(host: ForeignHost) -> None:
@@ -179,7 +179,7 @@ def test_a_variable_of_the_start_script_gets_no_second_place(host: ForeignHost) 
     assert "directory /etc/mesos-slave" in [step.label for step in settings(flags)]
     host.write("/etc/default/mesos", "IP=192.0.2.1\n")
     with pytest.raises(StepFailed, match="IP in /etc/default/mesos: --ip"):
-        settings(host.flags())[0].plan("")
+        settings(host.flags())[0].plan_on(ModelHost().facts(), frozenset())
 
 
 def test_a_restart_that_loses_a_setting_asks_and_a_drain_is_refused(host: ForeignHost, hosts: Hosts) -> None:
@@ -234,7 +234,7 @@ def test_a_host_that_was_not_read_gets_no_flags_and_shows_no_environment(
     host.given[ManagerEnvironment] = answer
     (step,) = settings(Flags.ask(SOURCE, hosts)["node1"])
     with pytest.raises(StepFailed, match="could not determine the settings"):
-        step.plan("")
+        step.plan_on(ModelHost().facts(), frozenset())
     directory = hosts.examine(directories(SITE, SLAVE, "log_dir").on)["node1"]
     assert isinstance(directory, Unknown)
     assert "effective-9" not in f"{step.message} {directory}"
@@ -369,10 +369,10 @@ def test_marathon_is_not_restarted_on_its_fallback_unless_its_file_is_written(ho
     step = marathon.service(shop, NODE, edits=daemon_settings.edits(shop, daemon_settings.new(shop, "marathon")))
     host.start("--master", shop.mesos_zk, "--zk", shop.marathon_zk, name="marathon")
     host.write("/etc/default/marathon", "", LATER)
-    state = host.state()
+    state = host.facts()
     with pytest.raises(StepFailed, match=f"would lose --zk={shop.marathon_zk}"):
-        step.plan(state)
-    assert step.plan(state, frozenset({"/etc/marathon/conf/zk"})) is not None
+        step.plan_on(state, frozenset())
+    assert step.plan_on(state, frozenset({"/etc/marathon/conf/zk"})) is not None
 
 
 def test_a_stopped_slave_with_computed_resources_has_a_forecast(host: ForeignHost) -> None:

@@ -30,7 +30,7 @@ def state(*names: str, variables: tuple[str, ...] = ()) -> str:
         host.write(f"{MESOS.directory}/{name}", "x\n").write(f"{MARATHON.directory}/{name}", "x\n")
     for name, path in map(str.split, variables):
         host.write(path, f"{host.files[path].text if path in host.files else ''}{name}=1\n")
-    return host.state()
+    return host.facts()
 
 
 @pytest.mark.parametrize(
@@ -46,7 +46,7 @@ def state(*names: str, variables: tuple[str, ...] = ()) -> str:
     ],
 )
 def test_flags_that_the_program_knows_are_left_alone(step: FlagDirectory, output: str) -> None:
-    assert step.plan(output) is None
+    assert step.plan_on(output, frozenset()) is None
 
 
 @pytest.mark.parametrize(
@@ -102,7 +102,7 @@ def test_flags_that_keep_the_program_from_starting_are_refused(
     step: FlagDirectory, output: str, message: str, hint: str
 ) -> None:
     with pytest.raises(StepFailed) as refused:
-        step.plan(output)
+        step.plan_on(output, frozenset())
     assert message in refused.value.message
     assert hint in str(refused.value.hint)
 
@@ -110,7 +110,7 @@ def test_flags_that_keep_the_program_from_starting_are_refused(
 def test_mesos_is_asked_about_flags_that_the_runbook_does_not_write() -> None:
     names = "quorum", "?no-hostname_lookup", "roles", "quorum.rpmnew", ".hidden", "hostname_lookupx", "no such flag"
     with pytest.raises(StepFailed, match=r"^/etc/mesos-master/hostname_lookupx, /etc/mesos-master/no such flag: not a"):
-        MESOS.plan(state(*names))
+        MESOS.plan_on(state(*names), frozenset())
 
 
 def test_mesos_ignores_an_empty_variable_and_not_an_exported_one() -> None:
@@ -122,7 +122,7 @@ def test_mesos_ignores_an_empty_variable_and_not_an_exported_one() -> None:
 
 def test_the_directory_of_marathon_is_read_like_its_start_script_does() -> None:
     with pytest.raises(StepFailed, match=r"^/etc/marathon/conf/sub/deep, /etc/marathon/conf/with blank: not a flag"):
-        MARATHON.plan(state("zk", "?disable_ha", ".hidden", "sub/deep", "with blank"))
+        MARATHON.plan_on(state("zk", "?disable_ha", ".hidden", "sub/deep", "with blank"), frozenset())
     host = ModelHost().write("/etc/default/marathon", "# MARATHON_COMMENT=1\nJAVA_OPTS=-Xmx1g\n")
     assert host.plan(MARATHON) is None
     for line in "MARATHON_ZKK=\n", " export MARATHON_ZKK=3\n":

@@ -261,7 +261,7 @@ def test_a_foreign_variable_is_reported_with_the_value_of_its_own_file() -> None
 
 
 def test_a_restart_with_another_quorum_needs_a_gate() -> None:
-    change = changed(master_service(site(masters=5)).plan(Daemon(files={"quorum": "3"}).host.state()))
+    change = changed(master_service(site(masters=5)).plan_on(Daemon(files={"quorum": "3"}).host.facts(), frozenset()))
     assert (change.gate, change.consequence.partition(":")[0]) == ("change-quorum", "quorum 2 -> 3")
 
 
@@ -272,7 +272,7 @@ def test_a_restart_that_activates_a_foreign_flag_needs_a_gate() -> None:
     flag = "--max_slave_ping_timeouts=10 (/etc/mesos-master/max_slave_ping_timeouts)"
     assert change.consequence == f"the restart activates 1 foreign flag: {flag}"
     assert f"+foreign {flag}\n" in change.diff
-    change = changed(master_service(site(), "change-quorum", "quorum 2 -> 3").plan(daemon.host.state()))
+    change = changed(master_service(site(), "change-quorum", "quorum 2 -> 3").plan_on(daemon.host.facts(), frozenset()))
     assert change.gate == "change-quorum"
     assert change.consequence.startswith("quorum 2 -> 3; the restart activates 1 foreign flag")
 
@@ -283,7 +283,7 @@ def test_a_restart_that_activates_a_foreign_drop_in_needs_a_gate() -> None:
     change = changed(planned(daemon))
     assert (change.gate, path in change.consequence) == (ACTIVATE, True)
     allowed = site(more="mesos: {master: {allowed_drop_ins: [nice.conf]}}")
-    assert changed(master_service(allowed).plan(daemon.host.state())).gate is None
+    assert changed(master_service(allowed).plan_on(daemon.host.facts(), frozenset())).gate is None
 
 
 def test_a_start_asks_about_the_foreign_flags_that_it_activates() -> None:
@@ -308,8 +308,8 @@ def test_foreign_flags_of_marathon_are_files_and_variables(source: FlagSource) -
     assert host.plan(ForeignFlags(source)) is None
     write_flags(host, marathon.CONF, {"event_subscriber": "http_callback", "http_credentials": "secret:1"})
     variables = {"MARATHON_MAX_TASKS_PER_OFFER": "5", "MARATHON_APP_ID": "x", "JAVA_OPTS": "-Xmx1g"}
-    state = write_variables(host, marathon.DEFAULTS, own | variables).state()
-    summary = changed(ForeignFlags(source).plan(state)).summary
+    state = write_variables(host, marathon.DEFAULTS, own | variables).facts()
+    summary = changed(ForeignFlags(source).plan_on(state, frozenset())).summary
     for text in (
         "--event_subscriber=http_callback (/etc/marathon/conf/event_subscriber; activated",
         "--http_credentials=*** (/etc/marathon/conf/http_credentials; activated",
@@ -319,7 +319,7 @@ def test_foreign_flags_of_marathon_are_files_and_variables(source: FlagSource) -
         assert text in summary
     assert "MARATHON_APP_ID" not in summary
     names = frozenset({"event_subscriber", "http_credentials", "max_tasks_per_offer", "JAVA_OPTS"})
-    assert ForeignFlags(source, names).plan(state) is None
+    assert ForeignFlags(source, names).plan_on(state, frozenset()) is None
 
 
 def test_a_marathon_with_other_flags_than_its_files_differs(source: FlagSource) -> None:

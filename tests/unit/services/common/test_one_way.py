@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 import pytest
 
 from runbook.engine.change import Change
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.facts.docker import SETTINGS, DaemonHelp
 from runbook.services.common.daemon.costs import COSTS, add_cost_gates
@@ -83,7 +83,7 @@ def declaring(role: DaemonRole, declared: dict[str, str]) -> Site:
     return parameters.model_copy(update={"hosts": hosts})
 
 
-def steps(role: DaemonRole, declared: dict[str, str], host: ModelHost) -> Sequence[Step]:
+def steps(role: DaemonRole, declared: dict[str, str], host: ModelHost) -> Sequence[FactStep]:
     """Return the step that writes a setting, and that of the daemon."""
     parameters = declaring(role, declared)
     node = parameters.hosts[0]
@@ -117,9 +117,9 @@ def test_a_setting_is_written_and_activated_and_can_be_taken_back(daemon: Daemon
 
     edit = host.plan(file)
     (value,) = daemon.cheap.values()
-    assert value.encode() in edit.content
+    assert value.encode() in edit.payload.content
     for path in file.touches:
-        host.write(path, edit.content, STARTED + 50)
+        host.write(path, edit.payload.content, STARTED + 50)
     assert host.plan(file) is None
 
     restart = host.plan(service)

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from runbook.engine.hosts import Hosts
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import HostUnreachable, NotReady, StepFailed
 from runbook.hosts.facts import Unknown
 from runbook.hosts.facts.units import Unit
@@ -57,7 +57,7 @@ def desired(unit: str) -> str:
     return SITE.marathon_zk if unit == "marathon" else SITE.mesos_zk
 
 
-def refusal(steps: Sequence[Step]) -> str:
+def refusal(steps: Sequence[FactStep]) -> str:
     """Return why the steps are refused; empty if they are not."""
     if not any(isinstance(step, RefusedSettings) for step in steps):
         return ""
@@ -65,7 +65,7 @@ def refusal(steps: Sequence[Step]) -> str:
     return step.message
 
 
-def alone(unit: str, state: ModelHost) -> tuple[Step, ...]:
+def alone(unit: str, state: ModelHost) -> tuple[FactStep, ...]:
     return daemon_settings.settings(SITE, Flags.read(SOURCES[unit], state.facts()))
 
 

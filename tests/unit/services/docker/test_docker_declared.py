@@ -15,7 +15,7 @@ from runbook.engine.applying.waves import _build_request, _split_by_gate
 from runbook.engine.change import Change
 from runbook.engine.gates.dialog import answer_html
 from runbook.engine.gates.request import GateAnswer
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.facts.docker import SETTINGS, DaemonHelp
 from runbook.hosts.ssh.state_directory import state_path
@@ -37,7 +37,7 @@ def docker(content: dict[str, Any] | None = None, options: str = "") -> ModelHos
     return host.write(SETTINGS, json.dumps(content or {}))
 
 
-def steps(declared: dict[str, Any]) -> tuple[Step, ...]:
+def steps(declared: dict[str, Any]) -> tuple[FactStep, ...]:
     host = {"name": "a", "address": "192.0.2.1", "roles": ["docker"], "docker": {"settings": declared}}
     site = Site.parse(json.dumps({"name": "test", "hosts": [host]}), Path("test.yml"))
     return configured_service(site, site.hosts[0])[-3:]
@@ -62,7 +62,11 @@ def planned(host: ModelHost, declared: dict[str, Any]) -> tuple[Change, Change]:
 def test_a_listed_setting_costs_only_the_restart() -> None:
     host = add_container(docker({"mtu": 1400, "debug": True, "insecure-registries": ["a:1"]}), "web")
     edit, restart = planned(host, {"labels": ["rack=1"], "debug": None, "insecure-registries": ["b:1"]})
-    assert json.loads(edit.content or "") == {"mtu": 1400, "insecure-registries": ["a:1", "b:1"], "labels": ["rack=1"]}
+    assert json.loads(edit.payload.content or "") == {
+        "mtu": 1400,
+        "insecure-registries": ["a:1", "b:1"],
+        "labels": ["rack=1"],
+    }
     assert (edit.gates, restart.actions, restart.gates) == ((), ("restart",), ("restart-docker",))
 
 

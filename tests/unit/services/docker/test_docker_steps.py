@@ -12,7 +12,7 @@ from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.gates.approval import UPGRADE
 from runbook.engine.modes import Mode
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.hosts.facts.docker import SETTINGS
 from runbook.hosts.facts.files import PathStatus
 from runbook.hosts.facts.units import Unit
@@ -51,7 +51,7 @@ def with_drop_ins(host: ModelHost, *paths: str) -> ModelHost:
     return host
 
 
-def planned(step: Step, host: ModelHost) -> Change:
+def planned(step: FactStep, host: ModelHost) -> Change:
     change = host.plan(step)
     assert change is not None
     return change

@@ -120,7 +120,7 @@ def test_the_restart_for_a_stall_activates_nothing_else(monkeypatch: pytest.Monk
 
     def compared(differences: dict[str, tuple[str, str]]) -> object:
         monkeypatch.setattr(ConfiguredDaemon, "compare_on", lambda *_: differences)
-        return service.compare("", frozenset())
+        return service.compare_on(ModelHost().facts(), frozenset())
 
     assert (compared(stall), compared(edited)) == (stall, {})
     with pytest.raises(StepFailed, match="would also change its configuration"):

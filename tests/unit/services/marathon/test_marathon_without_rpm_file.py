@@ -60,4 +60,7 @@ def test_an_installation_is_refused_without_the_entry() -> None:
 def test_the_step_names_no_file_that_was_never_declared() -> None:
     assert install_marathon(ModelHost()).plan(install(SITE, needs_file=False)) is None
     change = ModelHost().plan(install(SITE, needs_file=False))
-    assert (change.summary, change.uploads) == ("install marathon 1.1.1-1.0.472.el7, once its RPM file is provided", ())
+    assert (change.summary, change.payload.uploads) == (
+        "install marathon 1.1.1-1.0.472.el7, once its RPM file is provided",
+        (),
+    )

@@ -85,14 +85,14 @@ def test_a_rollback_ends_a_master_only_if_the_others_are_a_quorum(
     on_models(monkeypatch, lambda name: MesosHost())
     monkeypatch.setattr(master_ensemble, "ask", lambda *_, **__: ensemble)
     guard = MasterGuard(site(len(ensemble.views)), lambda _: ())
-    (precondition,) = guard("node3", Change("", actions=("restart",), is_rollback=True))
+    (precondition,) = guard("node3", Change("", actions=("restart",)).as_rollback())
     assert precondition.probe().holds is holds
 
 
 def test_a_rollback_does_not_count_a_master_that_still_copies_the_log(monkeypatch: pytest.MonkeyPatch) -> None:
     on_models(monkeypatch, lambda name: MesosHost(log="Replica is in EMPTY status"))
     monkeypatch.setattr(master_ensemble, "ask", lambda *_, **__: masters(2, 2, SILENT))
-    (precondition,) = MasterGuard(site(), lambda _: ())("node3", Change("", actions=("restart",), is_rollback=True))
+    (precondition,) = MasterGuard(site(), lambda _: ())("node3", Change("", actions=("restart",)).as_rollback())
     assert precondition.probe().text == "1 log replicas remain without node3, quorum needs 2"
 
 

@@ -15,7 +15,7 @@ from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import EndpointTimeout, EndpointUnreachable, HostUnreachable, RunbookError, StepFailed
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import Unknown
@@ -85,7 +85,7 @@ def masters(*states: int | RunbookError, quorum: int = 2, replicas: Sequence[int
     return MasterEnsemble(views, Election(records, tuple(map(address, replicas))), addresses, quorum)
 
 
-def evaluated(step: Step, change: Change, host: str = "node1") -> list[CheckOutcome]:
+def evaluated(step: FactStep, change: Change, host: str = "node1") -> list[CheckOutcome]:
     return [precondition.probe() for precondition in step.preconditions(host, change)]
 
 
@@ -243,7 +243,10 @@ def test_the_step_of_a_master_checks_its_files_and_the_quorum(monkeypatch: pytes
 
     monkeypatch.setattr(configuration, "in_place", nothing_written)
     monkeypatch.setattr(master_ensemble, "ask", lambda *_, **__: masters(2, 2, REFUSED))
-    _, files, spared = evaluated(master_steps.master_service(SITE), replace(RESTART, observed="/etc/mesos-master/ip"))
+    _, files, spared = evaluated(
+        master_steps.master_service(SITE),
+        replace(RESTART, payload=replace(RESTART.payload, pending=frozenset({"/etc/mesos-master/ip"}))),
+    )
     assert {"/etc/mesos-master/quorum", "/etc/mesos/zk"} <= set(files.text.split())
     assert "/etc/mesos-master/ip" not in files.text.split(), "the same wave writes it"
     assert (spared.holds, spared.text) == (False, "1 log replicas remain without node1, quorum needs 2")
@@ -293,7 +296,7 @@ class Rollout:
             lambda _: Registrations.of({"node1": self.leader["slaves"][0]["pid"].partition("@")[2]}, self.leader),
         )
         on_models(monkeypatch, lambda _: MesosHost(log=self.log))
-        self.applied: list[Step] = []
+        self.applied: list[FactStep] = []
         monkeypatch.setattr(Hosts, "apply", lambda _, steps, name: self.applied.extend(steps))
         monkeypatch.setattr(Hosts, "rolling", lambda _, steps, **more: vars(self).update(more, steps=steps))
 
@@ -323,7 +326,10 @@ def test_a_reset_lists_the_tasks_that_are_there_at_its_turn(rollout: Rollout) ->
     rollout.begin()
     rollout.forecast = replace(RESTARTING, differences=PORTS)
     reset = rollout.step("registration of the slave")
-    assert str(MYSQL) in reset.plan(MesosHost().register(SLAVE_ID, RESTARTING.work_dir).state()).consequence
+    assert (
+        str(MYSQL)
+        in reset.plan_on(MesosHost().register(SLAVE_ID, RESTARTING.work_dir).facts(), frozenset()).consequence
+    )
 
 
 @pytest.mark.parametrize(("state", "holds"), [("TASK_RUNNING", True), ("TASK_FINISHED", True), ("TASK_LOST", False)])
@@ -384,14 +390,17 @@ def test_a_slave_is_not_restarted_into_a_refusal(rollout: Rollout) -> None:
     rollout.forecast = replace(RESTARTING, differences=PORTS)
     service = slave_steps.slave_service(SITE, SITE.hosts[0])
     assert not evaluated(service, RESTART)[-1].holds
-    assert evaluated(service, replace(RESTART, observed=latest_path(RESTARTING.work_dir)))[-1].holds
+    assert evaluated(
+        service,
+        replace(RESTART, payload=replace(RESTART.payload, pending=frozenset({latest_path(RESTARTING.work_dir)}))),
+    )[-1].holds
 
 
 def test_a_slave_without_a_forecast_is_not_started(rollout: Rollout) -> None:
     rollout.forecast = Forecast("node1", problem="timed out")
     (step,) = slave_steps.start_steps(SITE, SITE.hosts[0], rollout.forecast, Mode.APPLY)
     with pytest.raises(StepFailed, match="timed out"):
-        step.plan("")
+        step.plan_on(MesosHost().facts(), frozenset())
 
 
 # what runs on the host
@@ -445,27 +454,27 @@ def test_every_task_ends_before_its_slave_gets_a_new_id(forecast: Forecast) -> N
     assert step.script(change).startswith(f"{MAIN}systemctl stop mesos-slave")
 
 
-STOPPED = MesosHost().daemon("mesos-slave").state()
+STOPPED = MesosHost().daemon("mesos-slave").facts()
 
 
 @pytest.mark.parametrize("tasks", [RESTARTING.tasks, None])
 def test_a_slave_without_its_registration_starts_only_through_the_gate(rollout: Rollout, tasks: Any) -> None:
     rollout.forecast = Forecast("node1", restarts=False, tasks=tasks)  # the change is not in /etc/mesos-slave
     service = rollout.begin()
-    assert not evaluated(service, service.plan(STOPPED))[-1].holds
+    assert not evaluated(service, service.plan_on(STOPPED, frozenset()))[-1].holds
     rollout.forecast = replace(rollout.forecast, restarts=True)
     service = rollout.begin()
-    change = service.plan(STOPPED)
+    change = service.plan_on(STOPPED, frozenset())
     assert (change.gate, evaluated(service, change)[-1].holds) == ("reset-slave-metadata", True)
 
 
 def test_the_start_of_a_slave_that_the_leader_removed_asks(rollout: Rollout) -> None:
     rollout.forecast = replace(RESTARTING, tasks=None, live=())
-    assert rollout.begin().plan(STOPPED).gate is None
+    assert rollout.begin().plan_on(STOPPED, frozenset()).gate is None
     rollout.forecast = replace(rollout.forecast, executors=("mysql.1 with data in /opt/mysql",))
     assert not evaluated(slave_steps.slave_service(SITE, SITE.hosts[0]), START)[-1].holds
     service = rollout.begin()
-    change = service.plan(STOPPED)
+    change = service.plan_on(STOPPED, frozenset())
     assert (change.gate, evaluated(service, change)[-1].holds) == ("interrupt-tasks", True)
     assert change.consequence.endswith("may end: mysql.1 with data in /opt/mysql")
 
@@ -473,7 +482,7 @@ def test_the_start_of_a_slave_that_the_leader_removed_asks(rollout: Rollout) -> 
 def test_only_tasks_that_the_gate_named_may_end(rollout: Rollout) -> None:
     others = tuple(task for task in RESTARTING.live if task != MYSQL)
     rollout.forecast = replace(RESTARTING, has_destroyed=True)
-    assert rollout.begin().plan(STOPPED).gate == "interrupt-tasks"
+    assert rollout.begin().plan_on(STOPPED, frozenset()).gate == "interrupt-tasks"
     rollout.forecast = replace(rollout.forecast, live=others)
     service = rollout.begin()
     rollout.forecast = RESTARTING

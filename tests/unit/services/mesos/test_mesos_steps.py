@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from runbook.engine.change import Change
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.steps import AllowUnitStart, BlockUnitStart
@@ -101,7 +101,7 @@ def quorum_host(written: int, *, ran: bool) -> MesosHost:
     return host.mkdir("/var/lib/mesos/replicated_log") if ran else host
 
 
-def quorum(parameters: Site) -> Step:
+def quorum(parameters: Site) -> FactStep:
     (step,) = master_settings(parameters, parameters.hosts[0], new(parameters, MASTER), ["quorum"])
     return step
 
@@ -113,12 +113,12 @@ def test_the_quorum_is_more_than_half_of_the_masters() -> None:
 
 
 def test_the_quorum_needs_a_gate_only_after_the_first_start() -> None:
-    first = changed(quorum(site()).plan(quorum_host(1, ran=False).state()))
-    assert (first.gate, first.content) == (None, b"2\n")
-    later = changed(quorum(site(masters=5)).plan(quorum_host(2, ran=True).state()))
+    first = changed(quorum(site()).plan_on(quorum_host(1, ran=False).facts(), frozenset()))
+    assert (first.gate, first.payload.content) == (None, b"2\n")
+    later = changed(quorum(site(masters=5)).plan_on(quorum_host(2, ran=True).facts(), frozenset()))
     assert later.gate == QUORUM
     assert "more than 3 masters with a quorum of 2 can corrupt the log" in later.consequence
-    assert quorum(site()).plan(quorum_host(2, ran=True).state()) is None
+    assert quorum(site()).plan_on(quorum_host(2, ran=True).facts(), frozenset()) is None
 
 
 @pytest.mark.parametrize(
@@ -131,7 +131,7 @@ def test_single_master_mode_cannot_be_left(written: int, process: tuple[list[str
     flags = Flags.read(flag_source(MASTER), host.facts())
     (step,) = master_settings(site(), site().hosts[0], flags, ["quorum"])
     with pytest.raises(StepFailed, match=r"(?s)single-master mode.*replicated_log away"):
-        step.plan(quorum_host(written, ran=True).state())
+        step.plan_on(quorum_host(written, ran=True).facts(), frozenset())
 
 
 def test_the_quorum_changes_only_by_one() -> None:
@@ -242,22 +242,35 @@ PORTS = Incompatibility("resource ports", "[8401-8599,8601-9100]", "[8401-8599,8
 
 def test_a_reset_shows_the_lost_tasks_and_needs_a_gate() -> None:
     tasks = ("web.1 (TASK_RUNNING, marathon)", "web.2 (TASK_RUNNING, marathon)")
-    change = changed(ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), tasks).plan(MesosHost().register(OLD).state()))
+    change = changed(
+        ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), tasks).plan_on(
+            MesosHost().register(OLD).facts(), frozenset()
+        )
+    )
     assert (change.gate, change.summary) == (RESET, "reset: 2 tasks lost")
     assert "-resource ports: [8401-8599,8601-9100]\n+resource ports: [8401-8599,8601-9000]\n" in change.diff
     assert "-task web.1 (TASK_RUNNING, marathon)\n" in change.diff
     assert "web.1 (TASK_RUNNING, marathon); web.2" in change.consequence
-    unknown = changed(ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), None).plan(MesosHost().register(OLD).state()))
+    unknown = changed(
+        ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), None).plan_on(
+            MesosHost().register(OLD).facts(), frozenset()
+        )
+    )
     assert unknown.summary == "reset: unknown tasks lost"
     assert "no master leads" in unknown.consequence
-    state = MesosHost().register(OLD).execute(7, OLD, "web.1").state()
-    listed = changed(ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), None).plan(state))
+    state = MesosHost().register(OLD).execute(7, OLD, "web.1").facts()
+    listed = changed(ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), None).plan_on(state, frozenset()))
     assert "the host runs web.1" in listed.consequence
 
 
 @pytest.mark.parametrize("latest", ["", NEW])
 def test_another_registration_is_not_reset(latest: str) -> None:
-    assert ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), ()).plan(MesosHost().register(latest).state()) is None
+    assert (
+        ResetSlaveMetadata("/var/lib/mesos", OLD, (PORTS,), ()).plan_on(
+            MesosHost().register(latest).facts(), frozenset()
+        )
+        is None
+    )
 
 
 @pytest.fixture
@@ -336,10 +349,10 @@ def test_only_executors_of_earlier_slaves_in_this_work_dir_are_ended(
     monkeypatch.setattr(EndLeftoverTasks, "GRACE", 0)
     step = EndLeftoverTasks((str(work_dir),))
     state = host.probe(step)
-    (executor,) = step.leftovers_on(state.host)
+    (executor,) = step.leftovers_on(state)
     assert (executor.executor, executor.slave_id) == ("web.1", OLD)
     assert tasks["old"].pid in executor.pids
-    change = changed(step.plan(state))
+    change = changed(step.plan_on(state, frozenset()))
     assert (change.gate, change.summary) == (RESET, "end 1 executor")
     assert host.make(step, change).status == 0
     assert tasks["old"].wait(5) == -9
@@ -349,11 +362,11 @@ def test_only_executors_of_earlier_slaves_in_this_work_dir_are_ended(
 
 def test_containers_of_earlier_slaves_are_recognised_by_their_names() -> None:
     host = MesosHost().register(NEW).contain(f"mesos-{OLD}.fdafe28e", "registry:2").contain(f"mesos-{NEW}.aa", "web:1")
-    state = host.state()
+    state = host.facts()
     step = EndLeftoverTasks(("/var/lib/mesos",))
-    (executor,) = step.leftovers_on(state.host)
+    (executor,) = step.leftovers_on(state)
     assert (executor.container, executor.executor) == (f"mesos-{OLD}.fdafe28e", "fdafe28e")
-    script = step.script(changed(step.plan(state)))
+    script = step.script(changed(step.plan_on(state, frozenset())))
     assert "xargs -r docker stop" in script
     assert script.endswith(f"end_executors mesos-{OLD}.fdafe28e ''\n")
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.services.docker.steps import image_steps
 from runbook.services.marathon.client import Marathon
@@ -17,7 +17,7 @@ from tests.support.recorded.docker import IMAGE, archive
 from tests.support.samples.mysql_site import SECRETS, site
 
 
-def loading(tag: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[Step, Step]:
+def loading(tag: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> tuple[FactStep]:
     """Return the steps of chapters 5 and 6 that load MySQL's image."""
     for name, value in SECRETS.items():
         monkeypatch.setenv(name, value)
@@ -30,13 +30,13 @@ def loading(tag: str, directory: Path, monkeypatch: pytest.MonkeyPatch) -> tuple
 @pytest.mark.parametrize("tag", ["mysql:8", "mysql:lts"])
 def test_a_tag_without_a_minor_version_does_not_move(tag: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for step in loading(tag, tmp_path, monkeypatch):
-        assert step.plan(with_image("").state()) is not None
+        assert step.plan_on(with_image("").facts(), frozenset()) is not None
         with pytest.raises(StepFailed, match="MySQL would open its data with the new image"):
-            step.plan(with_image(IMAGE).state())
+            step.plan_on(with_image(IMAGE).facts(), frozenset())
 
 
 def test_a_tag_with_a_minor_version_may_move(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     for listing in ("apps", "pods"):
         monkeypatch.setattr(Marathon, listing, lambda marathon: [])
     for step in loading("mysql:5.7", tmp_path, monkeypatch):
-        assert step.plan(with_image(IMAGE).state()) is not None
+        assert step.plan_on(with_image(IMAGE).facts(), frozenset()) is not None

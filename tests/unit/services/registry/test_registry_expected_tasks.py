@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangeReview
 from runbook.engine.modes import Mode
 from runbook.engine.step import ANYTHING
 from runbook.hosts.facts.docker import SETTINGS
@@ -106,7 +105,7 @@ def test_that_gate_covers_only_tasks_of_its_apps_with_their_declared_data(
     planned, applied = restart(Mode.PLAN, NOT_INSTALLED, ANYTHING), restart(Mode.APPLY, containers)
     assert applied.gates == ("restart-docker",)
     assert "by then" not in applied.consequence
-    assert (applied.foreseen_consequence == planned.consequence) is is_covered
+    assert (applied.review.foreseen_consequence == planned.consequence) is is_covered
 
 
 def test_the_plan_for_a_running_docker_lists_its_containers_unless_tasks_are_due() -> None:
@@ -115,18 +114,18 @@ def test_the_plan_for_a_running_docker_lists_its_containers_unless_tasks_are_due
     planned = restart(Mode.PLAN, state, due=frozenset({"/web"}))
     assert "1 container: by-hand (image); every task" in planned.consequence
     assert (
-        restart(Mode.APPLY, running(container("by-hand"), container("mesos-2", "/web"))).foreseen_consequence
+        restart(Mode.APPLY, running(container("by-hand"), container("mesos-2", "/web"))).review.foreseen_consequence
         == planned.consequence
     )
     assert (
-        restart(Mode.APPLY, running(container("other"), container("mesos-1", "/web"))).foreseen_consequence
+        restart(Mode.APPLY, running(container("other"), container("mesos-1", "/web"))).review.foreseen_consequence
         != planned.consequence
     )
 
 
 def test_a_further_gate_extends_both_consequences() -> None:
-    change = replace(Change("restart", gate="a", consequence="ends web.1"), foreseen_consequence="ends web")
-    assert change.with_gate("b", "activates a flag").foreseen_consequence == "ends web; activates a flag"
+    change = Change("restart", gate="a", consequence="ends web.1", review=ChangeReview(foreseen_consequence="ends web"))
+    assert change.with_gate("b", "activates a flag").review.foreseen_consequence == "ends web; activates a flag"
 
 
 def test_apps_are_due_unless_they_run_as_declared() -> None:

@@ -21,6 +21,7 @@ from runbook.engine.results import StepResult
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.container_files import RegistryFiles
+from runbook.hosts.facts.fact import Probe
 from runbook.services.registry import Registry, garbage
 from runbook.services.registry.directory import StorageDirectory, StoredFiles
 from runbook.services.registry.garbage import (
@@ -38,6 +39,7 @@ from runbook.site import HostParameters
 from runbook.steps import api
 from tests.support.doubles.registry import FakeRegistry
 from tests.support.models.containers import with_containers
+from tests.support.models.host import ModelHost
 from tests.support.samples.registry_site import site
 
 A, B, C = (f"sha256:{letter * 64}" for letter in "abc")
@@ -175,11 +177,15 @@ def test_an_unreadable_manifest_prevents_a_collection(unreadable: bool) -> None:
 @pytest.mark.parametrize("printed", [OLD, NEW])
 def test_the_collector_lists_what_it_removes(printed: str) -> None:
     step = RunGarbageCollector("registry")
-    change = step.plan("\n".join(line for line in printed.splitlines() if " eligible " in line))
+    change = ModelHost(given={Probe: "\n".join(line for line in printed.splitlines() if " eligible " in line)}).plan(
+        step
+    )
     assert change is not None
     assert change.summary == "remove 2 blobs"
     assert f"-blob {A}\n" in change.diff
-    assert step.plan("3 blobs marked, 0 blobs and 0 manifests eligible for deletion\n") is None
+    assert (
+        ModelHost(given={Probe: "3 blobs marked, 0 blobs and 0 manifests eligible for deletion\n"}).plan(step) is None
+    )
     assert "--delete-untagged" not in step.script(change)
     untagged = RunGarbageCollector("registry", untagged=True)
     assert '--delete-untagged "$config"' in untagged.script(change)
@@ -189,9 +195,9 @@ def test_the_collector_lists_what_it_removes(printed: str) -> None:
 def test_the_collector_removes_only_approved_garbage(printed: str, new: str) -> None:
     """A tag was deleted, or an index of images without tags was pushed, after the approval."""
     approved = frozenset({A, B, C})
-    assert RunGarbageCollector("registry", approved=approved).plan(printed) is not None
+    assert ModelHost(given={Probe: printed}).plan(RunGarbageCollector("registry", approved=approved)) is not None
     with pytest.raises(StepFailed, match=f"{new} became unreferenced after the list .*; nothing was removed"):
-        RunGarbageCollector("registry", approved=approved - {new}).plan(printed)
+        ModelHost(given={Probe: printed}).plan(RunGarbageCollector("registry", approved=approved - {new}))
 
 
 # the order of a collection

@@ -11,9 +11,8 @@ from typing import Any
 import pytest
 
 from runbook.engine.hosts import Hosts
-from runbook.engine.probing import ProbedState
 from runbook.errors import HostUnreachable, StepFailed
-from runbook.hosts.facts import Unknown
+from runbook.hosts.facts import HostFacts, Unknown
 from runbook.hosts.facts.container_files import ContainerFile, RegistryFiles
 from runbook.hosts.facts.files import PathStatus
 from runbook.hosts.ssh.shell import quote
@@ -54,8 +53,8 @@ def model(inspected: dict[str, Any], config: str = OFFICIAL, image: str = "sha25
     return with_containers(inspected, images=IMAGES, tagged=image, config=config, edited=[edited])
 
 
-def state(inspected: dict[str, Any], config: str = OFFICIAL, image: str = "sha256:1", edited: str = "") -> ProbedState:
-    return model(inspected, config, image, edited).state()
+def state(inspected: dict[str, Any], config: str = OFFICIAL, image: str = "sha256:1", edited: str = "") -> HostFacts:
+    return model(inspected, config, image, edited).facts()
 
 
 @pytest.mark.parametrize(
@@ -76,7 +75,7 @@ def test_an_argument_or_a_variable_names_the_configuration(
         "docker", f'case $1 in (inspect) echo {inspected};; (*) for last; do :; done; echo " eligible $last";; esac'
     )
     program("sleep", "exit 1")  # the watch for progress would hold the output open for a second
-    assert host.probe(RunGarbageCollector("registry")).split() == ["eligible", path], (
+    assert host.facts().need(*RunGarbageCollector("registry").needed_facts).split() == ["eligible", path], (
         "the collector reads the same file"
     )
 
@@ -97,14 +96,14 @@ def test_an_argument_or_a_variable_names_the_configuration(
 )
 def test_adopt_reads_the_directory(binds: str, environment: str, config: str, directory: str | None) -> None:
     host = model(container(binds, environment), config).unit("docker", 7).run(7, "/usr/bin/dockerd")
-    output, survey = host.state(), containers.ContainerSurvey.read(host.facts())
+    output, survey = host.facts(), containers.ContainerSurvey.read(host.facts())
     parameters = survey.registry
     assert parameters is not None
     assert parameters["data_dir"] == directory
     assert len(list(containers.findings("node1", survey))) == (directory is None)
     if directory is not None:
         adopted = replace(STEP, volumes={directory: STORAGE}, allowed=tuple(parameters.get("allowed_settings", ())))
-        assert adopted.plan(output) is None
+        assert adopted.plan_on(output, frozenset()) is None
 
 
 def test_adopt_runs_nothing_in_a_container_of_another_program() -> None:
@@ -131,7 +130,7 @@ def test_foreign_settings_are_reported_and_survive_a_replacement() -> None:
     variables = f"{ROOT_VARIABLE}=/data REGISTRY_HTTP_SECRET=kept-4711 REGISTRY_AUTH=token"
     ports = {"5000/tcp": [{"HostIp": "192.0.2.1", "HostPort": "8600"}]}
     output = state(container("/opt/registry:/data /auth:/auth:ro", variables, Memory=2**28, PortBindings=ports))
-    report, change = STEP.plan(output), READ_ONLY.plan(output)
+    report, change = STEP.plan_on(output, frozenset()), READ_ONLY.plan_on(output, frozenset())
     assert report is not None
     assert change is not None
     assert report.kept
@@ -153,7 +152,7 @@ def test_foreign_settings_are_reported_and_survive_a_replacement() -> None:
         (state(container(USUAL, f"{ROOT_VARIABLE}=/data")), "in its own /data"),
         (state(container("")), "has no complete copy"),
         (
-            model(container(USUAL)).write(f"{UNITS}/hub.service", "ExecStart=docker start registry").state(),
+            model(container(USUAL)).write(f"{UNITS}/hub.service", "ExecStart=docker start registry").facts(),
             "hub.service starts it",
         ),
         (state(container(USUAL), edited=CONFIG), "was edited inside"),
@@ -161,11 +160,11 @@ def test_foreign_settings_are_reported_and_survive_a_replacement() -> None:
         (state(container(USUAL, "REGISTRY_AUTH_HTPASSWD_PATH=/users"), edited="/users"), "exists only inside"),
         (state(container(USUAL, "REGISTRY_AUTH_HTPASSWD_PATH=/users"), image="sha256:2"), "auth.htpasswd.path"),
     ],
-    ids=lambda text: text[-20:],
+    ids=lambda value: value[-20:] if isinstance(value, str) else "",
 )
-def test_a_replacement_that_would_lose_something_is_refused(output: str, message: str) -> None:
+def test_a_replacement_that_would_lose_something_is_refused(output: HostFacts, message: str) -> None:
     with pytest.raises(StepFailed, match=message):
-        READ_ONLY.plan(output)
+        READ_ONLY.plan_on(output, frozenset())
 
 
 @pytest.mark.parametrize(
@@ -192,23 +191,23 @@ def test_another_directory_needs_a_complete_copy(tmp_path: Path, shell: str) -> 
         (old / name).write_text("sha256:aa")
     step = replace(STEP, volumes={str(new): STORAGE}, ports={})
 
-    def probed() -> ProbedState:
+    def probed() -> HostFacts:
         host, local = model(container(f"{old}:{STORAGE}")), LocalHost(shell, tmp_path / "state").facts()
         host.given |= dict.fromkeys((PathStatus, RegistryFiles), local.value)
-        return host.state()
+        return host.facts()
 
     (new / LAYOUT / "repositories").mkdir(parents=True)
     with pytest.raises(StepFailed, match="no complete copy"):
-        step.plan(probed())
+        step.plan_on(probed(), frozenset())
     shutil.copytree(old, new, dirs_exist_ok=True)
-    change = step.plan(probed())
+    change = step.plan_on(probed(), frozenset())
     assert change is not None
     assert f"-v {new}:{STORAGE}" in step.script(change)
     assert "--volume" not in step.script(change)
     (old / link).write_text("sha256:bb")
     with pytest.raises(StepFailed, match="no complete copy"):
-        step.plan(probed())
-    after_the_stop = f"back() {{ exit 9; }}\n{(change.content or b'').decode()}\n"
+        step.plan_on(probed(), frozenset())
+    after_the_stop = f"back() {{ exit 9; }}\n{change.payload.shell}\n"
     assert answer(tmp_path, shell, after_the_stop).status == 9
 
 
@@ -216,4 +215,4 @@ def test_no_second_registry_starts_beside_an_app_of_marathon() -> None:
     mounts = [{"Source": "/opt/registry", "Destination": STORAGE, "RW": True}]
     task = container(USUAL, "MARATHON_APP_ID=/hub") | {"Name": "/mesos-S0.1", "Mounts": mounts}
     with pytest.raises(StepFailed, match="the app /hub runs a registry on /opt/registry"):
-        STEP.plan(state(task))
+        STEP.plan_on(state(task), frozenset())

@@ -10,9 +10,8 @@ import bcrypt
 import pytest
 from cryptography.x509.oid import ExtendedKeyUsageOID as Usage
 
-from runbook.engine.probing import ProbedState
 from runbook.errors import ParameterError, StepFailed
-from runbook.hosts.facts import Unknown
+from runbook.hosts.facts import HostFacts, Unknown
 from runbook.secrets import Secret
 from runbook.services.registry import steps
 from runbook.services.registry.certificate import Certificate
@@ -38,7 +37,7 @@ def password(monkeypatch: pytest.MonkeyPatch) -> str:
 # the container
 
 
-def inspected(**environment: str) -> ProbedState:
+def inspected(**environment: str) -> HostFacts:
     """The state of the registry's container as 7.3 runs it, with more variables."""
     variables = {"PATH": "/bin", "REGISTRY_STORAGE_DELETE_ENABLED": "true", **environment}
     container = {
@@ -59,11 +58,11 @@ def inspected(**environment: str) -> ProbedState:
         "Mounts": [],
     }
     image = {"Cmd": ["/etc/docker/registry/config.yml"], "Env": ["PATH=/bin"]}
-    return with_containers(container, images={IMAGE: image}, tagged=IMAGE).state()
+    return with_containers(container, images={IMAGE: image}, tagged=IMAGE).facts()
 
 
 def test_the_container_of_the_document_is_kept() -> None:
-    assert steps.container(site()).plan(inspected()) is None
+    assert steps.container(site()).plan_on(inspected(), frozenset()) is None
 
 
 @pytest.mark.parametrize(
@@ -75,7 +74,7 @@ def test_the_container_of_the_document_is_kept() -> None:
     ],
 )
 def test_leftover_variables_are_a_difference(variable: str, value: str) -> None:
-    change = steps.container(site()).plan(inspected(**{variable: value}))
+    change = steps.container(site()).plan_on(inspected(**{variable: value}), frozenset())
     assert change is not None
     assert (change.actions, change.gate) == (("replace",), "recreate-container")
     assert f"-env {variable}: {value}\n" in change.diff
@@ -84,14 +83,14 @@ def test_leftover_variables_are_a_difference(variable: str, value: str) -> None:
 def test_read_only_is_a_difference_unless_required() -> None:
     step = steps.container(site(), read_only=True, gate=None, note="read-only")
     assert step.label == "container registry (read-only)"
-    assert step.plan(inspected(**{READ_ONLY: '{"enabled":true}'})) is None
-    change = step.plan(inspected())
+    assert step.plan_on(inspected(**{READ_ONLY: '{"enabled":true}'}), frozenset()) is None
+    change = step.plan_on(inspected(), frozenset())
     assert change is not None
     assert change.gate is None
 
 
 def test_deletion_is_set_explicitly() -> None:
-    change = steps.container(site(", delete_enabled: false")).plan(inspected())
+    change = steps.container(site(", delete_enabled: false")).plan_on(inspected(), frozenset())
     assert change is not None
     assert change.diff == "-env REGISTRY_STORAGE_DELETE_ENABLED: true\n+env REGISTRY_STORAGE_DELETE_ENABLED: false\n"
 
@@ -136,8 +135,8 @@ def test_credentials_that_htpasswd_cannot_store_are_refused(
 # htpasswd
 
 
-def state(content: bytes, mode: str = "600", owner: str = "root") -> ProbedState:
-    return ModelHost().write(STEP.path, content, mode=int(mode, 8), owner=owner).state()
+def state(content: bytes, mode: str = "600", owner: str = "root") -> HostFacts:
+    return ModelHost().write(STEP.path, content, mode=int(mode, 8), owner=owner).facts()
 
 
 def hashed(password: str) -> bytes:
@@ -149,7 +148,7 @@ STEP = Htpasswd("/etc/registry/htpasswd", "operator", Secret(PASSWORD))
 
 def test_a_matching_hash_is_kept() -> None:
     by_htpasswd = hashed(PASSWORD).replace(b"$2b$", b"$2y$")
-    assert STEP.plan(state(b"operator:" + by_htpasswd + b"\n")) is None
+    assert STEP.plan_on(state(b"operator:" + by_htpasswd + b"\n"), frozenset()) is None
 
 
 @pytest.mark.parametrize(
@@ -163,20 +162,20 @@ def test_a_matching_hash_is_kept() -> None:
 )
 def test_another_hash_is_replaced_and_other_users_are_kept(current: bytes, difference: str) -> None:
     other = b"reader:" + hashed("something") + b"\n"
-    change = STEP.plan(state(other + current))
+    change = STEP.plan_on(state(other + current), frozenset())
     assert change is not None
     assert change.diff == f"-operator: {difference}\n+operator: password of the parameters\n"
-    assert change.content is not None
-    assert change.content.startswith(other)
-    assert STEP.plan(state(change.content)) is None
-    assert PASSWORD.encode() not in change.content
+    assert change.payload.content is not None
+    assert change.payload.content.startswith(other)
+    assert STEP.plan_on(state(change.payload.content), frozenset()) is None
+    assert PASSWORD.encode() not in change.payload.content
 
 
 def test_a_readable_htpasswd_gets_mode_600() -> None:
     content = b"operator:" + hashed(PASSWORD) + b"\n"
-    change = STEP.plan(state(content, mode="644"))
+    change = STEP.plan_on(state(content, mode="644"), frozenset())
     assert change is not None
-    assert (change.diff, change.content) == ("-mode: 644\n+mode: 600\n", content)
+    assert (change.diff, change.payload.content) == ("-mode: 644\n+mode: 600\n", content)
 
 
 # restarts
@@ -216,7 +215,7 @@ def test_a_stopped_docker_leaves_the_restart_open() -> None:
     assert without_docker().plan(RESTART) is None
     change = without_docker(Unknown("it is stopped")).plan(RESTART)
     assert change is not None
-    assert change.uncertain
+    assert change.review.uncertain
     assert "docker restart" not in RESTART.script(change)
 
 
@@ -313,6 +312,6 @@ def test_names_are_compared_as_tls_does(tmp_path: Path, name: str, host: str, ma
 
 
 def test_htpasswd_of_another_user_goes_to_root() -> None:
-    change = STEP.plan(state(b"operator:" + hashed(STEP.password.reveal()) + b"\n", owner="nobody"))
+    change = STEP.plan_on(state(b"operator:" + hashed(STEP.password.reveal()) + b"\n", owner="nobody"), frozenset())
     assert change is not None
     assert "nobody" in change.diff

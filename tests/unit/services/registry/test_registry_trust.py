@@ -11,7 +11,7 @@ import pytest
 from runbook._util.hashing import sha256
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import HostUnreachable, StepFailed
 from runbook.hosts.facts import Unknown
 from runbook.hosts.facts.docker import SETTINGS
@@ -32,7 +32,7 @@ SYSCONFIG = UNIT.replace(
 )
 
 
-Kind = TypeVar("Kind", bound=Step)
+Kind = TypeVar("Kind", bound=FactStep)
 
 
 def step_of(kind: type[Kind], current: Trust, parameters: Site | None = None, ca: bytes = b"") -> Kind:
@@ -41,7 +41,7 @@ def step_of(kind: type[Kind], current: Trust, parameters: Site | None = None, ca
     return step
 
 
-def after(step: Step, content: str | None) -> str | None:
+def after(step: FactStep, content: str | None) -> str | None:
     """The JSON in a file after a step, if it had `content` before; None if the step changes nothing."""
     assert isinstance(step, JsonMembers)
     host = ModelHost().mkdir("/etc/docker")
@@ -50,7 +50,7 @@ def after(step: Step, content: str | None) -> str | None:
     change = host.plan(step)
     if change is None:
         return None
-    mark, brace, text = (change.content or b"").decode().partition("{")
+    mark, brace, text = (change.payload.content or b"").decode().partition("{")
     return mark + json.dumps(json.loads(brace + text))
 
 
@@ -63,7 +63,7 @@ def model(pid: int, reported: tuple[str, ...] | None, watched: float = 0.0) -> M
 
 
 def service(pid: int, reported: tuple[str, ...] | None, watched: float = 0.0) -> str:
-    return model(pid, reported, watched).state()
+    return model(pid, reported, watched).facts()
 
 
 # reading
@@ -305,7 +305,7 @@ def test_a_host_in_an_unknown_state_is_not_changed(mode: Mode) -> None:
     (step,) = trust_steps(site(), Trust(problem="node2: no answer within 60 s"), mode)
     assert step.label == "service docker"
     with pytest.raises(StepFailed, match="node2: no answer within 60 s"):
-        step.plan("")
+        step.plan_on(ModelHost().facts(), frozenset())
 
 
 SHELL = UNIT.replace(
@@ -321,10 +321,10 @@ def test_a_flag_that_a_shell_may_add_prevents_changes() -> None:
     current = read_trust({PACKAGED: SHELL}, environment=flag, reported=None, version="1.10.3")
     (step,) = trust_steps(site(), current, Mode.APPLY)
     with pytest.raises(StepFailed, match="sets --insecure-registry, and the unit starts Docker through a shell"):
-        step.plan(service(77, None))
+        step.plan_on(service(77, None), frozenset())
     trusting = read_trust({PACKAGED: SHELL}, environment=flag, reported=(ADDRESS,))
     (step,) = trust_steps(site(), trusting, Mode.APPLY)
-    assert step.plan(service(77, (ADDRESS,))) is None
+    assert step.plan_on(service(77, (ADDRESS,)), frozenset()) is None
     labels = [step.label for step in trust_steps(site(TLS), current, Mode.APPLY, b"CA")]
     assert labels[1:] == [f"file /etc/docker/certs.d/{ADDRESS}/ca.crt", "service docker"]
     # without the flag daemon.json is used
@@ -354,23 +354,23 @@ def test_tls_empties_the_list_after_daemon_json_was_removed() -> None:
     written = after(step_of(JsonMembers, current, tls), None)
     assert written is not None
     assert json.loads(written) == {KEY: []}
-    change = step_of(DockerWithTrust, current, tls).plan(service(77, (ADDRESS,)), frozenset({SETTINGS}))
+    change = step_of(DockerWithTrust, current, tls).plan_on(service(77, (ADDRESS,)), frozenset({SETTINGS}))
     assert change is not None
     assert change.actions == ("reload",)
 
     # after the reload nothing is left to do
     settled = read_trust(settings=written)
     assert after(step_of(JsonMembers, settled, tls), written) is None
-    assert step_of(DockerWithTrust, settled, tls).plan(service(77, ())) is None
+    assert step_of(DockerWithTrust, settled, tls).plan_on(service(77, ()), frozenset()) is None
 
 
 @pytest.mark.parametrize(("removed", "restarts"), [(STARTED + 100, True), (STARTED - 100, False)])
 def test_tls_restarts_an_old_daemon_after_daemon_json_was_removed(removed: float, restarts: bool) -> None:
-    state = model(77, None).mkdir("/etc/docker", modified=removed).state()
+    state = model(77, None).mkdir("/etc/docker", modified=removed).facts()
     current = read_trust(version="1.11.1", reported=None)
-    change = step_of(DockerWithTrust, current, site(TLS)).plan(state)
+    change = step_of(DockerWithTrust, current, site(TLS)).plan_on(state, frozenset())
     assert (change is not None) is restarts
-    assert step_of(DockerWithTrust, current).plan(state) is None
+    assert step_of(DockerWithTrust, current).plan_on(state, frozenset()) is None
 
 
 def test_a_byte_order_mark_needs_docker_23() -> None:
@@ -418,7 +418,7 @@ def test_tls_refuses_entries_that_disable_verification(
 ) -> None:
     current = read_trust(files, settings=settings)
     with pytest.raises(StepFailed, match=reason):
-        docker_service(site(TLS), ADDRESS, current).plan(service(77, ()))
+        docker_service(site(TLS), ADDRESS, current).plan_on(service(77, ()), frozenset())
 
 
 def test_an_insecure_registry_needs_no_ca() -> None:
@@ -436,24 +436,24 @@ def docker(**current: object) -> DockerWithTrust:
 
 
 def test_a_daemon_that_reports_the_registry_is_not_restarted() -> None:
-    assert docker().plan(service(77, (ADDRESS,), watched=CLOCK.now - 1)) is None
+    assert docker().plan_on(service(77, (ADDRESS,), watched=CLOCK.now - 1), frozenset()) is None
 
 
 def test_an_old_client_needs_a_restart_after_a_change() -> None:
     # A client of 1.11 shows no registries (moby/moby, v1.11.1, api/client/info.go).
     # A client may be older than its daemon.
-    change = docker(reported=None, version="20.10.24").plan(service(77, None), frozenset({SETTINGS}))
+    change = docker(reported=None, version="20.10.24").plan_on(service(77, None), frozenset({SETTINGS}))
     assert change is not None
     assert (change.summary, change.actions) == ("restart", ("restart",))
 
 
 def test_a_changed_daemon_json_is_reloaded() -> None:
-    change = docker().plan(service(77, ()), frozenset({SETTINGS}))
+    change = docker().plan_on(service(77, ()), frozenset({SETTINGS}))
     assert change is not None
     assert (change.summary, change.gate) == ("reload", None)
     assert "kill -s HUP" in docker().script(change)
     # the next run completes one that ended between the file and the signal
-    left = docker().plan(service(77, ()))
+    left = docker().plan_on(service(77, ()), frozenset())
     assert left is not None
     assert left.summary == "reload"
     # it waits for the entry that covers the registry, which may be a network
@@ -463,7 +463,7 @@ def test_a_changed_daemon_json_is_reloaded() -> None:
 
 
 def test_a_restart_before_17_06_is_behind_a_gate() -> None:
-    change = docker(version="1.11.1").plan(service(77, None), frozenset({SETTINGS}))
+    change = docker(version="1.11.1").plan_on(service(77, None), frozenset({SETTINGS}))
     assert change is not None
     assert (change.summary, change.gate) == ("restart", "restart-docker")
     assert "stops 2 containers: mesos-S0.1 (centos:7.2.1511), registry (registry:2.3.0)" in change.consequence
@@ -471,8 +471,8 @@ def test_a_restart_before_17_06_is_behind_a_gate() -> None:
 
 def test_an_old_daemon_is_restarted_if_its_files_are_newer() -> None:
     old = docker(version="1.11.1")
-    assert old.plan(service(77, None, watched=STARTED - 100)) is None
-    change = old.plan(service(77, None, watched=STARTED + 100))
+    assert old.plan_on(service(77, None, watched=STARTED - 100), frozenset()) is None
+    change = old.plan_on(service(77, None, watched=STARTED + 100), frozenset())
     assert change is not None
     assert change.actions == ("restart",)
 
@@ -493,19 +493,19 @@ def test_an_old_daemon_is_restarted_if_its_command_line_differs(
     """As in the document, with 1.11: the unit edited, `systemctl daemon-reload`, and no restart."""
     flags = (ADDRESS,) if expected.registry.security == "insecure" else ()
     current = Trust(installed=True, pid=77, version="1.11.1", flags=flags, sources=(PACKAGED,), arguments=arguments)
-    change = docker_service(expected, ADDRESS, current).plan(service(pid, None))
+    change = docker_service(expected, ADDRESS, current).plan_on(service(pid, None), frozenset())
     assert (change is not None and change.actions == ("restart",)) is restarts
 
 
 @pytest.mark.parametrize("current", [{"flags": ("a:1",)}, {"arguments": ("a:1",)}])
 def test_a_changed_command_line_needs_a_restart(current: dict[str, object]) -> None:
-    change = docker(**current).plan(service(77, ()), frozenset({DROPIN}))
+    change = docker(**current).plan_on(service(77, ()), frozenset({DROPIN}))
     assert change is not None
     assert (change.actions, change.gate) == (("restart",), "restart-docker")
 
 
 def test_a_restart_without_containers_needs_no_gate() -> None:
-    change = docker(version="1.13.0", containers=()).plan(running_docker(insecure=()).state(), frozenset({SETTINGS}))
+    change = docker(version="1.13.0", containers=()).plan_on(running_docker(insecure=()).facts(), frozenset({SETTINGS}))
     assert change is not None
     assert (change.summary, change.gate) == ("restart", None)
 
@@ -515,14 +515,14 @@ def test_a_later_drop_in_is_reported() -> None:
     text = "[Service]\nExecStart=\nExecStart=/usr/bin/dockerd --insecure-registry a:1\n"
     current = read_trust({PACKAGED: UNIT, later: text})
     with pytest.raises(StepFailed, match=f"{later} sets ExecStart after {DROPIN}"):
-        docker_service(site(), ADDRESS, current).plan(service(77, ()))
+        docker_service(site(), ADDRESS, current).plan_on(service(77, ()), frozenset())
 
 
 def test_another_configuration_file_is_reported() -> None:
     current = read_trust({PACKAGED: UNIT.replace("fd://\n", "fd:// --config-file /etc/docker/other.json\n")})
     (step,) = trust_steps(site(), current, Mode.APPLY)
     with pytest.raises(StepFailed, match=r"reads /etc/docker/other\.json instead of"):
-        step.plan(service(77, ()))
+        step.plan_on(service(77, ()), frozenset())
 
 
 # showing

@@ -31,7 +31,9 @@ def edit(host: ModelHost, declared: dict[str, str | None]) -> Change | None:
 def test_a_listed_setting_is_written_without_a_gate_and_null_removes_one() -> None:
     change = edit(member(), {"maxClientCnxns": "200", "autopurge.purgeInterval": None})
     assert change is not None
-    assert change.content == (HADOOP.replace("autopurge.purgeInterval=24\n", "") + "maxClientCnxns=200\n").encode()
+    assert (
+        change.payload.content == (HADOOP.replace("autopurge.purgeInterval=24\n", "") + "maxClientCnxns=200\n").encode()
+    )
     assert change.gates == ()
     assert edit(member(), {"autopurge.purgeInterval": "24", "snapCount": None}) is None
 
@@ -92,14 +94,14 @@ def test_a_running_member_gets_its_settings_only_with_its_restart(monkeypatch: p
 
     early, with_restart = (calls[name](desired.hosts[0]) for name in ("zoo.cfg", "zkServer.sh"))
     assert host.plan(early[0]) is None
-    assert b"clientPortAddress" in ModelHost().plan(early[0]).content
-    assert b"clientPortAddress" in host.plan(with_restart[0]).content
+    assert b"clientPortAddress" in ModelHost().plan(early[0]).payload.content
+    assert b"clientPortAddress" in host.plan(with_restart[0]).payload.content
     assert host.plan(with_restart[-1], ZOO_CFG).actions == ("stop", "start")
 
 
 @pytest.mark.parametrize(("version", "key"), [("3.4.11", "tcpKeepAlive"), ("3.5.6", "snapshot.trust.empty")])
 def test_a_key_is_accepted_from_its_first_release(version: str, key: str) -> None:
-    assert f"{key}=true".encode() in edit(member(version), {key: "true"}).content
+    assert f"{key}=true".encode() in edit(member(version), {key: "true"}).payload.content
 
 
 @pytest.mark.parametrize(("line", "gates"), [("forceSync=no", ("change-setting",)), ("snapCount=9", ())])

@@ -17,7 +17,7 @@ from runbook.engine import checks
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode, Status
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import ApplyFailed, CheckFailed, StepFailed
 from runbook.hosts.facts import FactUnknown, HostFacts, Unknown
 from runbook.hosts.facts.files import FileText
@@ -238,7 +238,7 @@ class Cluster:
         lines = "".join(f"{key}={value}\n" for key, value in server_lines(self.site).items())
         Path(zoo_cfg_path(self.site)).write_text(lines)
 
-    def apply(self, *steps: Step) -> None:
+    def apply(self, *steps: FactStep) -> None:
         with Hosts.of(self.site, mode="apply") as hosts:
             hosts.only("node1").apply(steps)
 

@@ -12,7 +12,7 @@ import pytest
 from runbook._util.hashing import sha256
 from runbook.engine.change import Change
 from runbook.engine.hosts import Hosts
-from runbook.engine.step import Step
+from runbook.engine.step import FactStep
 from runbook.errors import ParameterError, StepFailed
 from runbook.hosts.facts.logs import LogEnd, LogLines
 from runbook.hosts.facts.units import Enablement
@@ -40,7 +40,7 @@ WANTS = "/etc/systemd/system/multi-user.target.wants"
 ENV = "/etc/zookeeper/conf/zookeeper-env.sh"
 
 
-def change_of(step: Step, host: ModelHost | LocalHost, *pending: str) -> Change:
+def change_of(step: FactStep, host: ModelHost | LocalHost, *pending: str) -> Change:
     change = host.plan(step, *pending)
     assert change is not None
     return change
@@ -96,8 +96,8 @@ def test_the_archive_is_installed_once(
     step = Installation(parameters)
     monkeypatch.setattr("runbook.services.zookeeper.install.has_java", lambda *_: True)
     change = change_of(step, host)
-    assert change.observed == "3.8.4"
-    (upload,) = change.uploads
+    assert change.payload.observed == "3.8.4"
+    (upload,) = change.payload.uploads
     Path(upload.remote).parent.mkdir(parents=True)
     Path(upload.remote).write_bytes(upload.local.read_bytes())
     frame = host.make(step, change)
@@ -194,14 +194,14 @@ def test_a_member_that_its_pid_file_does_not_name_is_not_stopped(host: LocalHost
             java.stdout.readline()
             member = RunningMember.read(parameters, host.facts())
             state = host.probe(service(parameters))
-            found = [str(process.pid) for process in HostMember(parameters, state.host).candidates]
+            found = [str(process.pid) for process in HostMember(parameters, state).candidates]
             script = f"{service(parameters).functions}member_processes\n"
             assert host.run(Piece("0", script))["0"].out.split() == found, "scripts find the same process"
             java.kill()
         assert member.unnamed is unnamed
-    assert HostMember(parameters, state.host).user == ME
+    assert HostMember(parameters, state).user == ME
     with pytest.raises(StepFailed, match=f"echo {java.pid} > {tmp_path}/data/zookeeper_server.pid"):
-        service(parameters).plan(state)
+        service(parameters).plan_on(state, frozenset())
 
 
 @pytest.mark.parametrize(("further", "unnamed"), [("", False), ("1\n", True)])
@@ -222,7 +222,7 @@ def test_a_pid_file_must_name_the_member_alone(host: LocalHost, tmp_path: Path, 
 
 def test_the_unit_has_the_user_of_the_member() -> None:
     step = MemberUnit(site())
-    content = (change_of(step, running_member(user="zk")).content or b"").decode()
+    content = change_of(step, running_member(user="zk")).payload.shell
     assert "\nUser=zk\n" in content
     host = running_member(user="zk", unit="zookeeper").write(UNIT_FILE, content)
     assert host.write(f"{WANTS}/zookeeper.service", content).plan(step) is None
@@ -286,7 +286,7 @@ def test_what_starts_a_member_at_boot(path: str, text: str, mode: int, starts: b
 # the admin server
 
 
-def zoo_cfg_beside(roles: str) -> Step:
+def zoo_cfg_beside(roles: str) -> FactStep:
     hosts = ", ".join(f"{{name: n{n}, address: 198.51.100.1{n}, roles: [zookeeper{roles}]}}" for n in (1, 2, 3))
     parameters = Site.parse(f"name: x\nhosts: [{hosts}]\n", Path("x.yml"))
     return settings(parameters, parameters.hosts[0])[0]
@@ -298,7 +298,7 @@ def with_jetty(settings: str = "") -> ModelHost:
 
 def test_the_admin_server_leaves_its_port_to_marathon() -> None:
     step = zoo_cfg_beside(", mesos_master, marathon")
-    assert change_of(step, with_jetty()).content == f"{HADOOP}admin.enableServer=false\n".encode()
+    assert change_of(step, with_jetty()).payload.content == f"{HADOOP}admin.enableServer=false\n".encode()
     assert ModelHost().write(ZOO_CFG, HADOOP).plan(step) is None, "3.4 has no admin server"
     assert with_jetty().write(ENV, 'JVMFLAGS="-Dzookeeper.admin.enableServer=false"').plan(step) is None
     assert with_jetty("admin.serverPort=9090\n").plan(step) is None

@@ -182,7 +182,7 @@ def test_a_rollback_ends_a_member_only_if_the_others_are_a_quorum(
 ) -> None:
     monkeypatch.setattr(guard, "running_members", lambda *_: {})
     monkeypatch.setattr(guard, "ensemble_of", lambda *_: members)
-    change = Change("", actions=("stop", "start"), is_rollback=True)
+    change = Change("", actions=("stop", "start")).as_rollback()
     (precondition,) = guard.MemberGuard(site(len(members.members)))("node1", change)
     assert precondition.probe().holds is holds
 

@@ -55,9 +55,9 @@ def without_systemd(host: ModelHost) -> ModelHost:
     ids=["profile", "appended", "heap variable", "Java", "computed", "unit"],
 )
 def test_a_member_inherits_what_no_file_sets(state: ModelHost, exports: bytes | None) -> None:
-    change = service(site()).plan(state.state())
+    change = service(site()).plan_on(state.facts(), frozenset())
     assert change is not None
-    assert (change.content, change.gates) == (exports, ())
+    assert (change.payload.shell.encode(), change.gates) == (exports, ())
 
 
 @pytest.mark.parametrize(
@@ -82,14 +82,14 @@ def test_a_member_inherits_what_no_file_sets(state: ModelHost, exports: bytes | 
 )
 def test_a_member_that_would_lose_a_setting_is_not_stopped(state: ModelHost, message: str) -> None:
     with pytest.raises(StepFailed, match=message):
-        service(site(start_at_boot=True)).plan(state.state())
+        service(site(start_at_boot=True)).plan_on(state.facts(), frozenset())
 
 
 def test_an_edited_heap_is_not_overridden_by_the_old_one() -> None:
     state = member("-Xmx1g", JVMFLAGS="-Xmx1g").write(ENV, 'export JVMFLAGS="-Xmx2g $JVMFLAGS"', STARTED + 100)
-    change = service(site()).plan(state.state())
+    change = service(site()).plan_on(state.facts(), frozenset())
     assert change is not None
-    assert (change.content, change.gates) == (None, ("activate-foreign-flags",))
+    assert (change.payload.shell, change.gates) == ("", ("activate-foreign-flags",))
     assert "-Xmx1g gets another value" in change.consequence
 
 
@@ -120,7 +120,7 @@ def test_the_heap_of_a_login_survives_a_restart(tmp_path: Path, shell: str, monk
     subprocess.run([tmp_path / "bin/zkServer.sh", "start"], env=path | {"SERVER_JVMFLAGS": "-Xmx300m"}, check=True)
     try:
         pid, before = pid_file.read_text(), poll(command, until=lambda text: "-Xmx300m" in text, seconds=60)
-        change = step.plan(host.probe(step), frozenset({f"{tmp_path}/conf/zoo.cfg"}))
+        change = step.plan_on(host.probe(step), frozenset({f"{tmp_path}/conf/zoo.cfg"}))
         assert change is not None
         frame = host.make(step, change)
         assert (frame.status, frame.err, command()) == (0, "", before)

@@ -49,18 +49,18 @@ def state(content: str | bytes, dynamic: str | None = None, places: dict[str, st
     host.given |= {NameAddresses: None, RealPath("/proc/self/cwd"): "/root"}
     for path, real in (places or {}).items():
         host.mkdir(path).given[RealPath(path)] = real
-    return host.state()
+    return host.facts()
 
 
 def edited(content: str | bytes, *, members: int = 3, **more: object) -> str | None:
     """Return the new content of a zoo.cfg; None if it stays unchanged. `more`: as for `state`."""
     step, _ = settings(site(members))
-    change = step.plan(state(content, **more))
+    change = step.plan_on(state(content, **more), frozenset())
     if change is None:
         return None
-    assert change.content is not None
-    after = change.content.decode("latin-1")
-    assert step.plan(state(after, **more)) is None, "a second run would change it again"
+    assert change.payload.content is not None
+    after = change.payload.content.decode("latin-1")
+    assert step.plan_on(state(after, **more), frozenset()) is None, "a second run would change it again"
     return after
 
 
@@ -75,12 +75,12 @@ def changed(change: Change | None) -> Change:
 def test_myid_is_in_the_data_directory() -> None:
     (step,) = identity(site(), site().having("zookeeper")[2])
     assert step.label == "file /var/lib/zookeeper/myid"
-    assert changed(step.plan(ModelHost().state())).content == b"3\n"
+    assert changed(step.plan_on(ModelHost().facts(), frozenset())).payload.content == b"3\n"
 
 
 def test_the_connection_file_lists_all_members() -> None:
-    change = changed(connection_file(site())[1].plan(ModelHost().state()))
-    assert change.content == b"zk://198.51.100.11:2181,198.51.100.12:2181,198.51.100.13:2181/mesos\n"
+    change = changed(connection_file(site())[1].plan_on(ModelHost().facts(), frozenset()))
+    assert change.payload.content == b"zk://198.51.100.11:2181,198.51.100.12:2181,198.51.100.13:2181/mesos\n"
 
 
 def test_only_root_and_zookeeper_may_write_its_files() -> None:
@@ -217,12 +217,12 @@ def test_an_observer_of_the_parameters_observes_in_zoo_cfg() -> None:
     line = "server.4=198.51.100.99:2888:3888:observer\n"
     voter, _ = settings(parameters, parameters.hosts[0])
     observer, _ = settings(parameters, parameters.hosts[3])
-    assert voter.plan(state(HADOOP + line)) is None
-    change = changed(observer.plan(state(HADOOP + line)))
-    assert change.content == f"{HADOOP}{line}peerType=observer\n".encode()
-    assert observer.plan(state(change.content)) is None
-    becomes_voter = changed(voter.plan(state(f"{HADOOP}{line}peerType = observer\n")))
-    assert becomes_voter.content == f"{HADOOP}{line}".encode()
+    assert voter.plan_on(state(HADOOP + line), frozenset()) is None
+    change = changed(observer.plan_on(state(HADOOP + line), frozenset()))
+    assert change.payload.content == f"{HADOOP}{line}peerType=observer\n".encode()
+    assert observer.plan_on(state(change.payload.content), frozenset()) is None
+    becomes_voter = changed(voter.plan_on(state(f"{HADOOP}{line}peerType = observer\n"), frozenset()))
+    assert becomes_voter.payload.content == f"{HADOOP}{line}".encode()
 
 
 def test_observers_need_voters_and_the_role() -> None:
@@ -329,31 +329,31 @@ def runs(written: float, dynamic: float | None = None) -> str:
     host = running_member().write(ZOO_CFG, HADOOP if dynamic is None else STATIC, STARTED + written)
     if dynamic is not None:
         host.write(DYNAMIC_FILE, DYNAMIC, STARTED + dynamic)
-    return host.state()
+    return host.facts()
 
 
 def test_a_member_restarts_if_it_is_older_than_its_settings() -> None:
     step = service(site())
     assert step.restart_if_newer == ("/etc/zookeeper/conf/zoo.cfg", "/var/lib/zookeeper/myid")
-    assert step.plan(runs(-10)) is None
-    assert changed(step.plan(runs(1))).actions == ("stop", "start")
+    assert step.plan_on(runs(-10), frozenset()) is None
+    assert changed(step.plan_on(runs(1), frozenset())).actions == ("stop", "start")
 
 
 def test_a_member_restarts_if_it_runs_with_other_settings() -> None:
     differences = {"syncLimit": ("7", "5")}
-    change = changed(service(site(), RunningSettings("7", differences)).plan(runs(-3010)))
+    change = changed(service(site(), RunningSettings("7", differences)).plan_on(runs(-3010), frozenset()))
     assert (change.actions, change.diff) == (("stop", "start"), before_after(differences))
-    assert service(site(), RunningSettings("7", {})).plan(runs(-3010)) is None
+    assert service(site(), RunningSettings("7", {})).plan_on(runs(-3010), frozenset()) is None
     restarted_since = RunningSettings("6", differences)
-    assert service(site(), restarted_since).plan(runs(-3010)) is None
+    assert service(site(), restarted_since).plan_on(runs(-3010), frozenset()) is None
 
 
 def test_a_zoo_cfg_that_zookeeper_wrote_is_no_reason_to_restart() -> None:
     """QuorumPeerConfig.editStaticConfig writes zoo.cfg right after the dynamic file, some time after the start."""
     written = runs(100.9, dynamic=100.5)
-    assert service(site()).plan(written) is None
-    assert service(site()).plan(runs(300, dynamic=100.5)) is not None
-    assert service(site()).plan(written, frozenset({"/etc/zookeeper/conf/zoo.cfg"})) is not None
+    assert service(site()).plan_on(written, frozenset()) is None
+    assert service(site()).plan_on(runs(300, dynamic=100.5), frozenset()) is not None
+    assert service(site()).plan_on(written, frozenset({"/etc/zookeeper/conf/zoo.cfg"})) is not None
 
 
 def test_running_settings_are_unknown_without_an_answer() -> None:
