@@ -22,7 +22,6 @@ from runbook.services.common.daemon.reverting import Revertible, with_reverted
 from runbook.services.docker import steps
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import DaemonState, daemon_states
-from runbook.services.docker.revertible import RevertibleDaemonJson
 from runbook.services.docker.settings import DaemonJson
 from runbook.services.docker.workload import REMEMBER, Awaited, Workload
 from runbook.services.docker.writing import SHARED_LIST

@@ -29,7 +29,6 @@ from runbook.services.common.daemon.costs import add_cost_gates, add_start_gates
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.docker import restart, settings
 from runbook.services.docker.restart import DockerRestart
-from runbook.services.docker.saved_images import undeclared_images
 from runbook.services.docker.upgrade import upgrade_notes
 from runbook.services.docker.workload import REMEMBER, Workload
 from runbook.services.docker.writing import WRITTEN, DeclaredDockerSettings
