@@ -87,6 +87,15 @@ class SelectedEvents(NamedTuple):
     gates: list[GateEvent]
     unknown: list[tuple[str, str]]
 
+    def as_stored(self) -> dict[str, object]:
+        """Return the same as JSON values: each event is its entry in the journal."""
+        return {
+            "steps": [step.stored for step in self.steps],
+            "checks": [check.stored for check in self.checks],
+            "gates": [gate.stored for gate in self.gates],
+            "unknown": self.unknown,
+        }
+
 
 def data(history: History, selection: Selection = Selection()) -> dict[str, Any]:
     """Return a record with its selected events as JSON values. docs/how-to/scripting.md describes the keys."""
@@ -95,7 +104,7 @@ def data(history: History, selection: Selection = Selection()) -> dict[str, Any]
     for chapter in history.chapters:
         sections = [
             {"number": section.number, "title": section.title, "outcome": section.outcome, "attempt": section.attempt}
-            | {"error": section.error, **selected._asdict()}
+            | {"error": section.error, **selected.as_stored()}
             | ({"scripts": _list_script_rows(section, selected, selection)} if selection.scripts else {})
             for section in chapter.sections
             if (selected := selection.of(section)) is not None

@@ -95,6 +95,10 @@ def test_a_change_has_its_script_once_and_the_output_of_each_host(opened) -> Non
     assert "touch ~/mark" not in show(chapter) + show(chapter, "--verbose") + show(chapter, "--json")
     ((part,),) = (item["sections"] for item in json.loads(show(chapter, "--scripts", "--json"))["chapters"])
     assert sorted((row["host"], row["status"]) for row in part["scripts"]) == [("node1", 0), ("node2", 0)]
+    assert sorted((step["host"], step["status"]) for step in part["steps"]) == [
+        ("node1", "changed"),
+        ("node2", "changed"),
+    ]
     assert verify(chapter.directory).ok
 
 
