@@ -138,10 +138,10 @@ def unreadable(path: Path, line: int, message: str, hint: str) -> ParameterError
     return ParameterError.of(path, "", message, hint, line=line)
 
 
-def read_text(path: Path, largest: int = LARGEST_FILE, errors: str = "replace") -> str:
+def read_text(path: Path, largest: int = LARGEST_FILE, errors: str = "surrogateescape") -> str:
     """Return the text of a file that a person wrote; `runbook._util.paths.decode` names the encodings.
 
-    By default, bytes of another encoding become U+FFFD, which the parser of YAML accepts only in comments. Raises
+    By default, bytes of another encoding become surrogates, which the YAML parser accepts only in comments. Raises
     ParameterError if the file cannot be read or decoded, is not a regular file (a device or a FIFO would never end), or
     is longer than `largest` bytes.
     """

@@ -29,7 +29,7 @@ _KINDS = re.compile(
     re.VERBOSE,
 )
 """The plain scalars that are not texts: the core schema (YAML 1.2, 10.3.2), and what other parsers take for numbers."""
-_UNPRINTABLE = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff\ufdd0-\ufdd3\ufffe\uffff]")
+_UNPRINTABLE = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u2028\u2029\ud800-\udfff\ufdd0-\ufdd6\ufffe\uffff]")
 """What libyaml refuses without naming a line, what it takes for the end of a line unlike editors, and the stand-ins."""
 _AMBIGUOUS_ENTRY = re.compile(r"\?\S")
 """In brackets, `?a` is a text in YAML 1.2, and the key `a` for libyaml."""
@@ -58,6 +58,7 @@ class _Composer:
         self._next_event: Any = yaml.CBaseLoader(text).get_event
         self._anchors: dict[str, YamlNode] = {}
         self._values = 0
+        self._end_of_quotes = 0
 
     def build_document(self) -> YamlNode | None:
         """Return the root of the only document; None if there is none."""
@@ -68,6 +69,7 @@ class _Composer:
                 raise unreadable(self._path, _get_line(event), "the file has several YAML documents", hint)
             if isinstance(event, yaml.NodeEvent):
                 root = self._build_node(event, depth=1)
+        self._refuse_unquoted_fold(len(self._text))
         return root
 
     def _build_node(self, event: Any, depth: int) -> YamlNode:
@@ -98,13 +100,23 @@ class _Composer:
             return SequenceNode(tag or "seq", [], line, event.anchor, bool(event.flow_style))
         if isinstance(event, yaml.MappingStartEvent):
             return MappingNode(tag or "map", [], line, event.anchor)
-        if "\ufffd" in event.value:  # `read_text` puts it for the bytes of other encodings, which comments may have
+        if yaml_stand_ins.UNDECODED in event.value:
             raise unreadable(self._path, line, "not UTF-8 text", "save the file as UTF-8")
+        if event.style == "'":
+            self._refuse_unquoted_fold(event.start_mark.index)
+            self._end_of_quotes = event.end_mark.index
         has_stand_ins = not self._text[event.start_mark.index : event.end_mark.index].isascii()
         typed = None if event.style else _KINDS.fullmatch(event.value)
         kind = tag or (typed and typed.lastgroup) or "str"
         value = yaml_stand_ins.restore(event.value) if has_stand_ins else event.value
         return ScalarNode(kind, value, line, event.anchor, event.style or "", event.end_mark.index)
+
+    def _refuse_unquoted_fold(self, end: int) -> None:
+        """Raise ParameterError for an end of a line that editors do not show, between the last quotes and `end`."""
+        position = self._text.find(yaml_stand_ins.FOLDED, self._end_of_quotes, end)
+        if position >= 0:
+            line = self._text.count("\n", 0, position) + 1
+            raise unreadable(self._path, line, "contains U+0085, U+2028 or U+2029", "remove the character")
 
     def _read_entries(self, start: Any) -> Iterator[Any]:
         """Yield and count the first event of each entry of the list or mapping that `start` has opened."""

@@ -105,6 +105,14 @@ def test_each_kind_of_file_is_read_however_it_was_saved(
     assert signer.principals == "anna"
 
 
+def test_bytes_of_another_encoding_are_not_read_as_utf_8_by_chance(tmp_path: Path) -> None:
+    file, comment = tmp_path / "mine.yml", "# ついて\n".encode("shift_jis")  # it has the bytes of U+0082
+    file.write_bytes(comment + SITE.encode("gb18030"))
+    assert Site.load(file).masked() == parsed(SITE)
+    file.write_bytes(SITE.replace("Anna", "目录").encode("gb18030"))  # the bytes of U+013F and U+00BC
+    assert refusal(lambda: Site.load(file)) == "20: : not UTF-8 text"
+
+
 def test_gb18030_works_in_comments_and_is_named_in_values(tmp_path: Path) -> None:
     file = tmp_path / "mine.yml"
     file.write_bytes(SITE.encode("gb18030"))

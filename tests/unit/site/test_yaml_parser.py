@@ -66,6 +66,8 @@ def test_what_looks_like_a_number_has_the_type_that_another_parser_gives_it(word
         ("b: !x!hunter2", "begins with * or !"),
         ("b: c\x85d: e", "U+0085"),
         ("b: c # \u2028d: e", "U+2028"),
+        ("b: c # \x85  d: e", "U+0085"),
+        ("b: c\u2028  \nd: 'e'", "U+2028"),
         ("b: \x00", "U+0000"),
         ("b: \ud800", "U+D800"),
         ("b\nc: d", "could not find expected ':'"),
@@ -91,6 +93,8 @@ def test_a_refusal_names_line_and_cause_but_no_value(text: str, cause: str) -> N
         ("{a:?: b:?c}", {"a:?": "b:?c"}),
         ("['a\x85          b', '\x85          ']", ["a b", " "]),
         ("'a\x85\x85        b'", "a\nb"),
+        ("['a\u2028          b', '\x85\u2029\x85          ']", ["a\u2028b", "\u2029\n"]),
+        ("caf\ufffd", "caf\ufffd"),
     ],
     ids=ascii,
 )
@@ -107,7 +111,7 @@ def test_the_values_of_lists_and_mappings_are_counted(monkeypatch: pytest.Monkey
 
 
 @settings(max_examples=200, derandomize=True, deadline=None)
-@given(st.text("a1:?,[]{}&*!#-= \t\x85\u2028", min_size=1, max_size=4))
+@given(st.text("a1:?,[]{}&*!#-= \t\x85\u2028\ufffd", min_size=1, max_size=4))
 def test_a_text_that_adopt_writes_is_read_back(word: str) -> None:
     app = {"args": ["run", word], "env": {"A": word}}
     assert load(writing.text({"name": "s", "apps": {"web": app}}, {}))["apps"] == {"web": app}
