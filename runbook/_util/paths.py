@@ -127,7 +127,9 @@ def where_written(path: Path) -> str:
 
 
 def _detect_remote_place(text: str, hint: str) -> NotLocal | None:
-    """Return an error for a URL or `host:path`, lest backups stay on this machine; else None. It quotes no login."""
+    """Return an error for a URL, a share or `host:path`, lest backups stay here; else None. It quotes no login."""
+    if re.match(r"(?://|\\\\)[^/\\]", text):
+        return NotLocal("this names a share of another machine", f"{hint}; begin a local path with a single /")
     first = text.partition("/")[0]
     if ":" not in first or _NAME_WITH_COLON.fullmatch(first):
         return None

@@ -22,6 +22,8 @@ OTHERS = [
     *("file:///srv/b", "s3:/shop", "nas:", ":s3:shop", "192.0.2.10:22/b", "[::1]:/b", "env:STORE"),
     *(
         r"C:\b",
+        r"\\nas\b",
+        "//nas.example/b",
         "/srv/$USER/b",
         "b-$(date +%F)",
         "%APPDATA%/b",
