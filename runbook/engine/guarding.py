@@ -62,14 +62,18 @@ def scheduler_of(hosts: _Selection) -> Scheduler:
     return cast(Scheduler, rules_of(hosts, "marathon"))
 
 
+def needs_systemd(site: Site, host: HostParameters) -> bool:
+    """Return whether a daemon of a host needs a unit. ZooKeeper has one only to start at boot."""
+    return set(host.roles) != {"zookeeper"} or site.zookeeper.start_at_boot
+
+
 def daemon_support(site: Site, host: HostParameters, facts: HostFacts) -> DaemonSupport:
     """Return what the runbook can do for the daemons of a host, as far as its system decides. Raises FactUnknown.
 
     ZooKeeper alone needs no systemd if zkServer.sh starts it, and no job of another init.
     """
     platform = facts.need(Platform())
-    is_alone = set(host.roles) == {"zookeeper"} and not site.zookeeper.start_at_boot
-    if is_alone and not platform.has_systemd and not facts.existing(map(PathStatus, _ZOOKEEPER_JOBS)):
+    if not (needs_systemd(site, host) or platform.has_systemd or facts.existing(map(PathStatus, _ZOOKEEPER_JOBS))):
         platform = replace(platform, has_systemd=True)
     return support_for(platform)
 

@@ -13,7 +13,7 @@ from typing import TypeVar
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first
-from runbook.engine.guarding import daemon_support, leave_out, unchangeable
+from runbook.engine.guarding import daemon_support, leave_out, needs_systemd, unchangeable
 from runbook.engine.probes import ahead
 from runbook.errors import (
     AuthenticationRefused,
@@ -243,7 +243,7 @@ def _check_systemd(site: Site, report: HostReport, verifies: bool = False) -> Fi
         if verifies:
             return Finding(report.host.name, "none", evidence, hint, Severity.UNKNOWN)
         return report.problem("none", unchangeable(support), hint)
-    if set(report.host.roles) == {"zookeeper"} and not site.zookeeper.start_at_boot:
+    if not needs_systemd(site, report.host):
         return report.ok("not needed")
     reason = str(answer) if isinstance(answer, Unknown) else state or "no systemctl"
     evidence = f"systemd does not manage this host ({reason}), but Mesos, Marathon and Docker need it"

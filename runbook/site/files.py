@@ -51,11 +51,12 @@ def missing_files(
     needed: dict[Location, ImageParameters | ArtifactParameters] = {}
     if "docker" in present:
         needed |= {("images", name): image for name, image in site.images.items()}
+    optional = (*OPTIONAL, "marathon.artifact") if skip_unknown else OPTIONAL
     for field, (role, section) in UPLOADS.items():
         name, declared = site.value(field), getattr(site, section)
         if role in present and name in declared:
             needed[section, name] = declared[name]
-        elif role in present and field not in OPTIONAL and not (skip_unknown and role == "marathon"):
+        elif role in present and field not in optional:
             yield file.problem(field, *undeclared(section, declared, name))
     for location, upload in needed.items():
         if skip_unknown and upload.sha256 == UNKNOWN_SHA256:

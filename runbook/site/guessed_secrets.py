@@ -9,7 +9,7 @@ from typing import Any
 
 from runbook.secrets import MASK
 from runbook.site.declared import DECLARED_IN, DaemonRole
-from runbook.site.declared_rules import looks_secret, where_secrets_belong
+from runbook.site.declared_rules import SETTING_RULES
 from runbook.site.schema import SiteParameters
 from runbook.site.source import Location, as_location
 
@@ -26,7 +26,7 @@ class GuessedSecret:
     @property
     def warning(self) -> tuple[Location, str, str]:
         """The place, the message and the hint."""
-        hint = f"if it is one, change it; then {where_secrets_belong(self.role, self.name)}"
+        hint = f"if it is one, change it; then {SETTING_RULES[self.role].locate_secret(self.name)}"
         return (*self.section, self.name), "looks like a secret, and is masked in output and records", hint
 
     def register(self) -> None:
@@ -51,5 +51,5 @@ def guessed_secrets(site: SiteParameters) -> Iterator[GuessedSecret]:
                 sections["hosts", position, *as_location(of_host)] = settings
         for section, settings in sections.items():
             for name, value in settings.items():
-                if looks_secret(role, name, value):
+                if SETTING_RULES[role].looks_secret(name, value):
                     yield GuessedSecret(role, section, name, value)

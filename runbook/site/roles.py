@@ -32,6 +32,7 @@ class RoleFacts:
     needs: Role | None = None  # the role that at least one host of the site must have
     ports: tuple[str, ...] = ()  # the fields with the ports on which it listens
     usual_ports: tuple[int, ...] = ()  # where `adopt` looks for it; the first is the default of the program
+    ping: bytes = b"GET /ping HTTP/1.0\r\n\r\n"  # a harmless request to its first port
     public_port: str | None = None  # the entry of `ports` used by browsers and API clients outside the cluster
     process: str = ""  # part of the command line of the process that listens there
     other_processes: tuple[str, ...] = ()  # the names that other packages give this process
@@ -48,6 +49,7 @@ class RoleFacts:
     # the parameter file that has the name of the role.
     created_in: str = ""
     caption: str = ""  # the line below the title in the topology; `site` is the site
+    chip: str = ""  # what follows the title on the card of a `host` in the topology
     box: tuple[int, int, int]  # left edge, top edge and width in the topology
     colour: str  # visible on white and on black
 
@@ -77,6 +79,7 @@ ROLES: Mapping[Role, RoleFacts] = {
         has_observers=True,
         ports=("zookeeper.client_port", "zookeeper.quorum_port", "zookeeper.election_port"),
         usual_ports=(2181,),
+        ping=b"ruok",
         process="QuorumPeerMain",
         memory=1024,
         disk={"zookeeper.data_dir": 1, "zookeeper.log_dir": 0.5},
@@ -84,6 +87,7 @@ ROLES: Mapping[Role, RoleFacts] = {
         tools=("java",),
         caption="{site.zookeeper.client_port} for clients; between members {site.zookeeper.quorum_port} to the leader, "
         "{site.zookeeper.election_port} for elections",
+        chip=" {host.myid}",
         box=(20, 300, 680),
         colour="#c77d0a",
     ),

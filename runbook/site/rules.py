@@ -19,7 +19,7 @@ from runbook._util.wording import plural
 from runbook.errors import Problem
 from runbook.site import as_found
 from runbook.site.declared import DECLARED_IN, DaemonRole
-from runbook.site.declared_rules import refused_pairs, why_refused
+from runbook.site.declared_rules import SETTING_RULES, refused_pairs, why_refused
 from runbook.site.errors import did_you_mean
 from runbook.site.files import UNKNOWN_SHA256, UPLOADS, undeclared
 from runbook.site.overrides import OverridableSite, marathon_packaging
@@ -300,7 +300,7 @@ def declared_settings_are_usable(site: SiteParameters, file: ParameterFile) -> I
             if file.is_refused(place) or place in file.omitted:
                 continue
             written = file.written.get(place, value)
-            if refusal := why_refused(role, name, value) or _find_parameter_conflict(site, role, name, value):
+            if refusal := why_refused(role, name, value) or SETTING_RULES[role].find_conflict(site, name, value):
                 yield place, *refusal
             elif isinstance(value, str) and written.lower() != value.lower():
                 yield place, f"YAML reads {written} as the number {value}", "put the value in quotes"
@@ -308,29 +308,6 @@ def declared_settings_are_usable(site: SiteParameters, file: ParameterFile) -> I
             if named := [name for name in (second, first) if name in settings]:
                 message = f"{ROLES[role].title} does not start with these values of {first} and {second}"
                 yield (*location, named[0]), message, "remove or change one of them"
-
-
-def _find_parameter_conflict(site: SiteParameters, role: DaemonRole, name: str, value: Any) -> tuple[str, str] | None:
-    """Return message and hint if a declared setting contradicts another parameter."""
-    if role == "docker":
-        if name != "insecure-registries":
-            return None
-        if value is None or (site.registry.security == "tls" and site.registry_address in value):
-            return "chapter 7 decides whether the site's registry is in this list", "list only other registries"
-        return None
-    section, _, field = DECLARED_IN[role][0].rpartition(".")
-    allowed = f"allowed_{field}"
-    by_default = type(site.value(section)).model_fields[allowed].default
-    if name in site.value(f"{section}.{allowed}") and name not in by_default:
-        return (
-            f"this setting is also in {section}.{allowed}, which marks it as unmanaged",
-            "remove it from one of the two",
-        )
-    if role == "marathon" and name in ("https_port", "disable_http"):
-        described = str(site.value(f"marathon.{name}") or "false").lower()
-        if (value or "false") != described:
-            return "the runbook could no longer reach Marathon", f"give marathon.{name} the same value"
-    return None
 
 
 @rule("as_found", "hosts", "mesos.zk_path", "marathon.zk_path")

@@ -289,7 +289,7 @@ def _list_role_chips(host: HostParameters, states: States) -> Iterable[tuple[str
     """Yield the text, the colour and the tooltip for each role of a host."""
     for role in host.roles:
         title = ROLES[role].title
-        text = f"{title} {host.myid}" if role == "zookeeper" else title
+        text = title + ROLES[role].chip.format(host=host)
         if states:
             state = states[host.name, role]
             yield f"{mark_of(state).tone.symbol} {text}", ROLES[role].colour, f"{title}: {state}"

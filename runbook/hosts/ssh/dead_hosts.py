@@ -17,6 +17,7 @@ from runbook.errors import TunnelFailed
 from runbook.hosts.ssh import silence
 from runbook.hosts.ssh.login import Login
 from runbook.site import HostParameters, Site
+from runbook.site.roles import CLUSTER_ROLES, ROLES
 
 ANSWER_TIMEOUT = 4.0
 """Seconds for a service to accept a connection, and again to answer. TCP repeats a lost SYN after 1 and 3 s."""
@@ -24,7 +25,6 @@ ANSWER_TIMEOUT = 4.0
 OpenPort = Callable[[int, float], socket.socket]
 """Connects to a port of the host within some seconds, without its SSH server. Raises OSError and TunnelFailed."""
 
-_HTTP_REQUEST = b"GET /ping HTTP/1.0\r\n\r\n"
 _examining: dict[str, threading.Lock] = defaultdict(threading.Lock)
 
 
@@ -50,13 +50,8 @@ def is_dead(host: HostParameters, site: Site, open_port: OpenPort) -> bool:
 
 def _list_requests(host: HostParameters, site: Site) -> list[tuple[int, bytes]]:
     """Return a port and a harmless request for each daemon of a host. A frozen host still accepts connections."""
-    by_role = {
-        "zookeeper": (site.zookeeper.client_port, b"ruok"),
-        "mesos_master": (site.mesos.master.port, _HTTP_REQUEST),
-        "mesos_slave": (site.mesos.slave.port, _HTTP_REQUEST),
-        "marathon": (site.marathon.http_port, _HTTP_REQUEST),
-    }
-    return [request for role, request in by_role.items() if role in host.roles]
+    daemons = (ROLES[role] for role in CLUSTER_ROLES if role in host.roles)
+    return [(site.value(facts.ports[0]), facts.ping) for facts in daemons]
 
 
 def _is_any_port_alive(open_port: OpenPort, requests: list[tuple[int, bytes]]) -> bool:

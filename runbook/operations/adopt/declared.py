@@ -32,11 +32,13 @@ def declare(draft: Draft, role: DaemonRole) -> None:
     section = _ensure_section(draft.data, place)
     allowed = list(section.get(f"allowed_{field}", ()))
     usual = attrgetter(".".join((*place, f"allowed_{field}")))(SiteParameters.model_construct())
-    peers = [host.of(role) for host in draft.hosts]
-    undeclared = {name for host in hosts for name in host.of(role).list_undeclared(values[host.name], usual, peers)}
-    waiting = {name for host in hosts for name in host.of(role).waiting}
+    peers = [host.known.of(role) for host in draft.hosts]
+    undeclared = {
+        name for host in hosts for name in host.known.of(role).list_undeclared(values[host.name], usual, peers)
+    }
+    waiting = {name for host in hosts for name in host.known.of(role).waiting}
     allowed += sorted(undeclared - waiting - set(allowed))
-    draft.findings += [_build_pending_warning(host, role) for host in hosts if host.of(role).waiting]
+    draft.findings += [_build_pending_warning(host, role) for host in hosts if host.known.of(role).waiting]
     if allowed:
         section[f"allowed_{field}"] = [*usual, *allowed]
         draft.notes[(*place, f"allowed_{field}")] = _NOTE
@@ -54,7 +56,7 @@ def _select_shared_settings(values: dict[str, Section]) -> Section:
 
 
 def _build_pending_warning(host: ClusterHost, role: DaemonRole) -> Finding:
-    evidence = f"{role}: the next start activates {', '.join(host.of(role).waiting)}"
+    evidence = f"{role}: the next start activates {', '.join(host.known.of(role).waiting)}"
     hint = f"undo the edit on the host, or declare the value in {DECLARED_IN[role][0]} and read the plan"
     return Finding(host.name, "a setting is not in force", evidence, hint, Severity.WARNING)
 
@@ -68,7 +70,7 @@ def _ensure_section(data: Section, names: list[str]) -> Section:
 
 def _select_declarable_values(host: ClusterHost, role: DaemonRole) -> dict[str, Any]:
     """Return a daemon's settings that a parameter file may declare. Paths in a container become the host's paths."""
-    daemon = host.of(role)
+    daemon = host.known.of(role)
     process, values = daemon.process, {}
     for name, value in daemon.settings.items():
         if may_hold_secret(name, value) or name in daemon.waiting:

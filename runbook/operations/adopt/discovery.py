@@ -366,7 +366,7 @@ def members(surveys: Iterable[HostSurvey]) -> Iterator[str]:
     in_zoo_cfg = dict.fromkeys(
         address
         for host in running or surveys
-        for server in host.servers.values()
+        for server in host.member.servers.values()
         for address in host.meanings(server.addresses[0][0])
     )
     if running and len(in_zoo_cfg) > 1:

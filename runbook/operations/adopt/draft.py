@@ -5,16 +5,17 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from typing import Any, TypeVar
 
 from pydantic import BaseModel
 
 from runbook.hosts.facts.system import DaemonSupport, SupportLevel, support_for
 from runbook.operations.adopt.discovery import Discovery, is_address, members, unique_names
-from runbook.operations.adopt.member import MemberSurvey
 from runbook.operations.adopt.reports import DaemonAnswer
 from runbook.operations.adopt.survey import DaemonSurvey, HostSurvey
 from runbook.services.common.daemon.launch import DaemonProcess
+from runbook.services.common.machines import MachineReport
 from runbook.services.common.versions import version_numbers
 from runbook.site import ROLES, Role
 from runbook.site.overrides import OVERRIDABLE, marathon_packaging
@@ -40,31 +41,26 @@ class ClusterHost:
     reports: Mapping[Role, DaemonAnswer] = field(default_factory=dict)
     omitted: Mapping[Role, str] = field(default_factory=dict)
 
+    @cached_property
+    def known(self) -> HostSurvey:
+        """The survey, merged with the `reports`. Without one, only what these show."""
+        survey = self.survey or HostSurvey("", "", MachineReport("", "", (), (), {}))
+        for role, report in self.reports.items():
+            survey = survey.reporting(role, report)
+        return survey
+
     def daemon(self, role: Role) -> DaemonSurvey:
-        """Return the survey of the host's master, slave, Marathon or Docker, merged with that daemon's API answer."""
-        daemon = self.survey.daemon(ROLES[role].unit) if self.survey else DaemonSurvey()
-        return daemon.reporting(self.reports[role]) if role in self.reports else daemon
-
-    @property
-    def member(self) -> MemberSurvey:
-        """The survey of the host's ZooKeeper, merged with that member's answer over the network."""
-        member = self.survey.member if self.survey else MemberSurvey()
-        return member.reporting(self.reports["zookeeper"]) if "zookeeper" in self.reports else member
-
-    def of(self, role: Role) -> DaemonSurvey | MemberSurvey:
-        """Return the daemon of any role, merged with its answer."""
-        return self.member if role == "zookeeper" else self.daemon(role)
+        """Return what is known of the host's master, slave, Marathon or Docker."""
+        return self.known.daemon(ROLES[role].unit)
 
     def get_docker_problem(self, role: Role) -> str:
         """Return why Docker could not be read, if the role is Docker or one of its containers."""
         needs_docker = role == "docker" or ROLES[role].created_in
-        return self.survey.containers.problem if self.survey and needs_docker else ""
+        return self.known.containers.problem if needs_docker else ""
 
     def package_version(self, role: Role) -> str | None:
         """Return the version of the package from which a daemon comes; None if it is not known to come from one."""
-        if self.survey is None:
-            return None
-        versions = {**self.survey.packages, "docker": self.survey.docker[1] if self.survey.docker else None}
+        versions = {**self.known.packages, "docker": self.known.docker[1] if self.known.docker else None}
         version, daemon = versions.get(ROLES[role].software), self.daemon(role)
         if version is None or (daemon.process and daemon.process.container):
             return None
@@ -80,7 +76,7 @@ class ClusterHost:
         """Return what the runbook can do for a role here; None if the host does not show how its daemon runs."""
         if self.survey is None or self.survey.platform is None:
             return None
-        platform, daemon = self.survey.platform, self.of(role)
+        platform, daemon = self.survey.platform, self.known.of(role)
         if daemon.process is None:
             is_hidden = daemon.problem or (daemon.report and not daemon.report.problem)
             return None if is_hidden else support_for(platform, container=self.survey.down.get(role, ""))
@@ -269,7 +265,9 @@ def _detect_roles(discovery: Discovery, address: str, survey: HostSurvey | None)
         has_docker = "mesos_slave" in roles
     else:
         roles = {*filter(survey.runs, ROLES), *survey.containers.sections}
-        if len(survey.servers) <= 1:  # it runs alone beside the ensemble: with the role, a rollout would make it join
+        if (
+            len(survey.member.servers) <= 1
+        ):  # it runs alone beside the ensemble: with the role, a rollout would make it join
             roles.discard("zookeeper")
         roles |= discovery.listed_roles(survey)
         has_docker = bool(survey.containers.sections)

@@ -12,8 +12,8 @@ from functools import partial
 
 from runbook.operations.adopt.as_found import UNDO
 from runbook.operations.adopt.draft import ClusterHost, Draft, Section, most_common, needs_allow_even
-from runbook.operations.adopt.member import MemberSurvey
-from runbook.operations.adopt.survey import HostSurvey, host_port, number
+from runbook.operations.adopt.member import MemberSurvey, host_port
+from runbook.operations.adopt.survey import HostSurvey, number
 from runbook.services.zookeeper.config import ServerLine
 from runbook.views.findings import Finding, Severity
 
@@ -21,7 +21,7 @@ from runbook.views.findings import Finding, Severity
 def zookeeper(draft: Draft) -> Section:
     """Return the section `zookeeper`. Add findings, and each host's `myid`, `observer` and overrides, to `draft`."""
     surveys = draft.having("zookeeper")
-    servers = {myid: server for survey in surveys.values() for myid, server in survey.servers.items()}
+    servers = {myid: server for survey in surveys.values() for myid, server in survey.member.servers.items()}
     voters = _assign_ids_and_count_voters(draft, servers)
     ports = [server.addresses[0][1:] for server in servers.values()]
     quorum_port, election_port = most_common(ports) or (None, None)
@@ -43,7 +43,7 @@ def zookeeper(draft: Draft) -> Section:
 
 
 def _get_member_surveys(draft: Draft) -> dict[str, MemberSurvey]:
-    return {host.name: host.member for host in draft.hosts if "zookeeper" in host.roles}
+    return {host.name: host.known.member for host in draft.hosts if "zookeeper" in host.roles}
 
 
 def _adopt_common_setting(draft: Draft, name: str, key: str, default: int) -> int | None:
@@ -102,7 +102,7 @@ def _assign_ids_and_count_voters(draft: Draft, servers: Mapping[int, ServerLine]
     for position, host in enumerate(ensemble, start=1):
         myid = _find_listed_id(host, draft.having("zookeeper").values())
         if myid is None:  # a single member has no lines `server.N`
-            myid = number(host.member.myid) or None
+            myid = number(host.known.member.myid) or None
         server = servers.get(myid or 0)
         observer = server is not None and server.observer
         if myid not in (None, position):
@@ -116,9 +116,9 @@ def _assign_ids_and_count_voters(draft: Draft, servers: Mapping[int, ServerLine]
 def _find_listed_id(host: ClusterHost, members: Iterable[HostSurvey]) -> int | None:
     """Return a host's id in the members' zoo.cfg, or None. Each name is resolved on the member that lists it."""
     own = {host.address, host.survey.login, *host.survey.machine.spellings} if host.survey else {host.address}
-    for member in members:
-        for myid, server in member.servers.items():
-            if any(own.intersection(member.meanings(address)) for address, _, _ in server.addresses):
+    for survey in members:
+        for myid, server in survey.member.servers.items():
+            if any(own.intersection(survey.meanings(address)) for address, _, _ in server.addresses):
                 return myid
     return None
 

@@ -128,13 +128,13 @@ def _list_host_rows(discovery: Discovery, host: ClusterHost) -> Iterator[FoundSe
     for role, facts in ROLES.items():
         if role in host.roles or role in host.omitted:
             yield _build_container_row(host, role) if facts.created_in else _build_daemon_row(host, role)
-        elif not facts.created_in and role not in discovery.asked and (problem := host.of(role).problem):
+        elif not facts.created_in and role not in discovery.asked and (problem := host.known.of(role).problem):
             yield FoundService(host.name, role, UNKNOWN, unasked=_join_causes([f"whether it runs: {problem}"]))
 
 
 def _build_daemon_row(host: ClusterHost, role: Role) -> FoundService:
     """Return the row of a role's daemon: its version, what started it, and what could not be asked."""
-    daemon = host.of(role)
+    daemon = host.known.of(role)
     process, report, problem = daemon.process, host.reports.get(role), daemon.problem
     if process is None and host.survey is None:
         problem = "SSH did not reach the host"
@@ -153,22 +153,21 @@ def _build_daemon_row(host: ClusterHost, role: Role) -> FoundService:
 
 def _describe_starter(host: ClusterHost, role: Role, problem: str) -> str:
     """Return the unit or container that started a role's daemon. `problem`: why its process could not be read."""
-    process = host.of(role).process
+    process = host.known.of(role).process
     if process is not None:
         if process.container:
             return f"container {process.container}"
         return f"{process.unit}.service" if process.unit else "no unit"
     if problem:
         return UNKNOWN
-    if host.survey and role in host.survey.down:
-        return f"container {host.survey.down[role]}, in which it is down"
+    if role in host.known.down:
+        return f"container {host.known.down[role]}, in which it is down"
     return "nothing: it is stopped"
 
 
 def _build_container_row(host: ClusterHost, role: Role) -> FoundService:
     """Return the row of a host's registry or web UI, with its image and container."""
-    assert host.survey is not None
-    section = host.survey.containers.sections[role]
+    section = host.known.containers.sections[role]
     found = _append_omission(host, role, section["image"])
     return FoundService(host.name, role, found, f"container {section['container']}", support=host.support(role))
 

@@ -90,10 +90,10 @@ class MemberSurvey:
         yield from foreign_settings(self.config, (*usual, *declared), servers)
         yield from foreign_properties(self.command, usual)
 
-    def get_port(self, _name: str) -> str | None:
-        """Return the port for clients in zoo.cfg, if it has one."""
+    def port(self, _flag: str, default: int) -> str:
+        """Return the port for clients; for a container, the port of the host that leads to it."""
         in_lines = (str(server.client_port) for server in self.servers.values() if server.client_port)
-        return self.config.values.get("clientPort") or next(in_lines, None)
+        return host_port(self.process, self.config.values.get("clientPort") or next(in_lines, str(default)))
 
     def judge_process(self, platform: HostPlatform, _unit: str, _is_packaged: bool) -> tuple[DaemonSupport, str]:
         """Return the support for its process, and what prevents a change. zkServer.sh needs no unit and no package."""
@@ -181,6 +181,11 @@ class MemberSurvey:
         return cls(
             process.pid, process.command, process.user, config, conf_dir, pid_dir, myid, tuple(homes), is_enabled
         )
+
+
+def host_port(process: DaemonProcess | None, port: str) -> str:
+    """Return the port of the host that leads to a port in the settings of a process."""
+    return str(process.host_port(int(port))) if process and port.isdecimal() else port
 
 
 def _read_myid(host: HostFacts, data_dir: str) -> str:

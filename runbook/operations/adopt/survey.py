@@ -26,7 +26,7 @@ from runbook.hosts.facts.system import DaemonSupport, HostPlatform, Platform, Un
 from runbook.hosts.facts.units import Unit
 from runbook.hosts.ssh.state_directory import state_path
 from runbook.operations.adopt.containers import ContainerSurvey
-from runbook.operations.adopt.member import MemberSurvey
+from runbook.operations.adopt.member import MemberSurvey, host_port
 from runbook.operations.adopt.reports import DaemonAnswer
 from runbook.overview.leftovers import rsyslog_rules
 from runbook.services.common.daemon.containers import daemon_containers
@@ -48,7 +48,6 @@ from runbook.services.mesos.master import steps as master_steps
 from runbook.services.mesos.slave import steps as slave_steps
 from runbook.services.versions.docker_package import installed_docker
 from runbook.services.versions.inventory import has_cgroup_v2
-from runbook.services.zookeeper.config import ServerLine
 from runbook.site import Role, Site
 from runbook.site.roles import CLUSTER_ROLES, ROLES
 from runbook.steps.installing import from_packages
@@ -179,10 +178,6 @@ class DaemonSurvey:
                     causes.append(error.message)
         return causes
 
-    def get_port(self, name: str) -> str | None:
-        """Return the port for clients, which the flag `name` sets; None if it is not set."""
-        return self.flag(name)
-
     def port(self, name: str, default: int) -> str:
         """Return the value of a flag for a port; for a container, the port of the host that leads to it."""
         return host_port(self.process, self.flag(name) or str(default))
@@ -299,16 +294,20 @@ class HostSurvey:
 
     def probed(self, site: Site) -> HostSurvey:
         """Probe the usual ports of the daemons without a process. Return a copy that includes those that answer."""
-        reports = {}
+        survey = self
         for role, facts in ROLES.items():
-            for port in () if self.runs(role) else facts.usual_ports:
-                if self.ports is None or port in self.ports:
+            for port in facts.usual_ports:
+                if not self.runs(role) and (self.ports is None or port in self.ports):
                     report = DaemonAnswer.ask(site, role, [self.login], port)
-                    if not report.problem:
-                        reports[facts.unit] = report
-        member = self.member.reporting(reports.pop("zookeeper")) if "zookeeper" in reports else self.member
-        daemons = {unit: self.daemon(unit).reporting(report) for unit, report in reports.items()}
-        return replace(self, daemons={**self.daemons, **daemons}, member=member)
+                    survey = survey if report.problem else survey.reporting(role, report)
+        return survey
+
+    def reporting(self, role: Role, report: DaemonAnswer) -> HostSurvey:
+        """Return a copy in which the daemon of a role has its answer over the network."""
+        daemon = self.of(role).reporting(report)
+        if isinstance(daemon, MemberSurvey):
+            return replace(self, member=daemon)
+        return replace(self, daemons={**self.daemons, ROLES[role].unit: daemon})
 
     @property
     def problems(self) -> list[str]:
@@ -340,20 +339,14 @@ class HostSurvey:
 
     def port(self, role: Role) -> int:
         """Return the port of the host at which the daemon of a role serves clients."""
-        daemon, facts = self.of(role), ROLES[role]
-        flag = facts.ports[0].rpartition(".")[2]  # the parameter has the name of the flag
-        usual = facts.usual_ports[0]
-        return number(host_port(daemon.process, daemon.get_port(flag) or str(usual))) or usual
+        flag = ROLES[role].ports[0].rpartition(".")[2]  # the parameter has the name of the flag
+        usual = ROLES[role].usual_ports[0]
+        return number(self.of(role).port(flag, usual)) or usual
 
     def reached_at(self, role: Role, port: int) -> int:
         """Return the host's port that leads to the `port` which a role's daemon announces, perhaps in a container."""
         process = self.of(role).process
         return process.host_port(port) if process else port
-
-    @cached_property
-    def servers(self) -> Mapping[int, ServerLine]:
-        """The members in the host's zoo.cfg, by id."""
-        return self.member.servers
 
     @cached_property
     def leader_flags(self) -> tuple[str, ...]:
@@ -383,7 +376,7 @@ class HostSurvey:
     def names(self) -> list[str]:
         """The names of hosts in this host's settings."""
         addresses = [self.login, *self.advertised, *self.clients_of, *map(without_port, self.fixed_masters)]
-        addresses += (server.addresses[0][0] for server in self.servers.values())
+        addresses += (server.addresses[0][0] for server in self.member.servers.values())
         addresses += map(without_port, self.ensemble[0] if self.ensemble else ())
         return [address for address in addresses if not is_numeric(address)]
 
@@ -404,11 +397,6 @@ class HostSurvey:
 def number(text: str | None) -> int | None:
     """Return the number in the value of a setting; None if it has none."""
     return int(text) if text and text.isdecimal() else None
-
-
-def host_port(process: DaemonProcess | None, port: str) -> str:
-    """Return the port of the host that leads to a port in the settings of a process."""
-    return str(process.host_port(int(port))) if process and port.isdecimal() else port
 
 
 def with_url(surveys: Iterable[HostSurvey]) -> list[HostSurvey]:

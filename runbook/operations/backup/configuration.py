@@ -49,6 +49,7 @@ from runbook.services.registry.replacement import FILES as REGISTRY_FILES
 from runbook.services.syslog.steps import rotation_path
 from runbook.site import HostParameters, Site
 from runbook.site.mysql_additions import DIRECTORY as PASSWORDS
+from runbook.site.roles import ROLE_OF_UNIT
 from runbook.steps import Directory, File
 from runbook.store import Backup, BackupWriter
 
@@ -59,7 +60,6 @@ _LARGEST = 4 << 20
 """Bytes up to which a file is compared and restored. Larger ones are not settings."""
 _LINK = "link to "
 _MESOS = ("mesos", "mesos-master", "mesos-slave", "mesos-agent")
-_UNITS = ("zookeeper", "mesos-master", "mesos-slave", "marathon", "docker")
 _START_BLOCKS = (DROP_IN, *(AllowUnitStart(unit).path for unit in _MESOS[1:]))
 """Drop-ins that belong to a run in progress. Restored later, they would keep a daemon from starting."""
 _ARCHIVE = """\
@@ -79,7 +79,7 @@ def known_paths(site: Site) -> tuple[str, ...]:
     """Return the files and directories that are always saved. A restore writes only there, or behind their links."""
     return (
         *(f"{directory}/{name}" for directory in ("/etc", "/etc/default") for name in (*_MESOS, "marathon")),
-        *(f"/etc/systemd/system/{unit}.service{suffix}" for unit in _UNITS for suffix in ("", ".d")),
+        *(f"/etc/systemd/system/{unit}.service{suffix}" for unit in ROLE_OF_UNIT for suffix in ("", ".d")),
         *(site.zookeeper.conf_dir, _build_myid_path(site), marathon.ENVIRONMENT, packagings.OPTIONS),
         *("/etc/docker", "/etc/default/docker", *(path for path in docker.PATHS if "sysconfig" in path)),
         *(REGISTRY_FILES, PASSWORDS, site.syslog.config, rotation_path(site)),

@@ -196,14 +196,10 @@ class Transition:
 
     def _describe_restart(self, role: Role) -> str:
         """Return why the hosts that keep a role restart its daemon; empty if they do not."""
-        if role == "mesos_master" and self.previous.quorum != self.site.quorum:
-            return f"restarts with quorum {self.site.quorum}; {LEADERLESS}"
-        if role in ("docker", *REGISTRY_ROLES) or not self.changes("zookeeper"):
-            return ""
-        if role == "zookeeper":
-            return "restarts for each member that joins or leaves, unless reconfigEnabled is true"
-        reason = "restarts with the new address of ZooKeeper"
-        return f"{reason}; {LEADERLESS}" if role == "mesos_master" else reason
+        reasons = dict(_FOR_NEW_MEMBERS) if self.changes("zookeeper") else {}
+        if self.previous.quorum != self.site.quorum:
+            reasons["mesos_master"] = f"restarts with quorum {self.site.quorum}; {LEADERLESS}"
+        return reasons.get(role, "")
 
     def _find_unrelated_changes(self) -> Iterator[tuple[str, str]]:
         """Yield message and hint for each difference between the files other than a change of members."""
@@ -315,6 +311,15 @@ _ACTIONS: dict[Role, tuple[str, str]] = {
     "registry_web": ("not started here: run chapter 8 afterwards, unless move_registry follows", "moved first"),
 }
 """What happens to a host that gets each role, and to one that loses it."""
+
+_NEW_ADDRESS = "restarts with the new address of ZooKeeper"
+_FOR_NEW_MEMBERS: dict[Role, str] = {
+    "zookeeper": "restarts for each member that joins or leaves, unless reconfigEnabled is true",
+    "mesos_master": f"{_NEW_ADDRESS}; {LEADERLESS}",
+    "marathon": _NEW_ADDRESS,
+    "mesos_slave": _NEW_ADDRESS,
+}
+"""What happens to the daemons that stay while the members of ZooKeeper change."""
 
 
 def _subtract_hosts(hosts: Members, others: Members) -> Members:

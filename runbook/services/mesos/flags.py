@@ -32,7 +32,6 @@ from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_flags
 from runbook.site.declared import DaemonRole
 from runbook.site.ports import PortRanges
-from runbook.site.roles import ROLES
 from runbook.steps import Absent, File
 from runbook.steps.files import put_away
 
@@ -82,16 +81,15 @@ def flag_source(program: str, site: Site | None = None) -> MesosWrapper:
             role="mesos_master",
             variables={"ZK": "zk", "IP": "ip", "PORT": "port", "CLUSTER": "cluster", "LOGS": "log_dir"},
             own=frozenset({"quorum", "ip", "hostname", "work_dir", "cluster", "port", "zk", "log_dir"}),
-            names=ROLES["mesos_master"].process_patterns[0],
             implied={"port": "5050"},
             znodes={"zk": MESOS},
             judged=frozenset({"zk", "quorum"}),
+            is_named_early=True,
         )
     return packaging(
         role="mesos_slave",
         variables={"MASTER": "master", "IP": "ip", "LOGS": "log_dir", "ISOLATION": "isolation"},  # it has no PORT
         own=frozenset({"ip", "hostname", "master", "log_dir", *LISTS, *_SLAVE_DEFAULTS}),
-        names=ROLES["mesos_slave"].process_patterns[0],
         implied=_SLAVE_DEFAULTS,
         znodes={"master": MESOS},
         judged=frozenset({"master", "work_dir"}),

@@ -32,6 +32,7 @@ from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.versions.order import UpgradeOrder
 from runbook.services.versions.steps import MesosPackage
 from runbook.site import HostParameters, Site
+from runbook.site.roles import ROLES
 from runbook.steps import Service
 from runbook.steps.services import Guard
 from runbook.steps.units import PackagedUnit
@@ -78,7 +79,7 @@ def drift(site: Site, flags: Flags) -> tuple[FactStep, ...]:
         PackagedUnit(program, site.mesos.package, own=own, allowed=parameters.allowed_drop_ins),
         ForeignFlags(source, frozenset({*parameters.allowed_flags, *flags.declared})),
         DaemonPaths(program, paths, owners, directories=(source.directory,)),
-        StrayDaemons(program, source.names),
+        StrayDaemons(program, *ROLES[source.role].process_patterns),
         *([FlagDirectory(source)] if flags.uses_script else []),
     )
 

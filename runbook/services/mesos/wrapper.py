@@ -105,7 +105,7 @@ class MesosWrapper(FlagSource):
 
     def _find_program(self, launch: Launch) -> str:
         start = launch.next_start
-        is_named = start and launch.unit_files and re.fullmatch(rf"/.*/(?:{self.names})", start.arguments[0])
+        is_named = start and launch.unit_files and re.fullmatch(rf"/.*/(?:{self.query.names})", start.arguments[0])
         return start.arguments[0] if start and is_named else self.unit
 
     def objection(self, host: HostFacts, launch: Launch, name: str, value: str) -> str:

@@ -193,13 +193,14 @@ class UpgradeOrder:
     def _check_start(self, host: str) -> CheckOutcome:
         """Check that the daemon on `host` may start with its installed version, beside the versions of the others."""
         # The slaves of a large cluster are all asked only for a start that changes the version of a master or Marathon.
-        peers: Role = "mesos_master" if self.role == "mesos_slave" else self.role
-        inventory = self._read_inventory("mesos_master", peers, also=host)
+        is_slave = self.role == "mesos_slave"
+        inventory = self._read_inventory("mesos_master", *([] if is_slave else [self.role]), also=host)
         if host not in inventory.hosts:
             return CheckOutcome(False, f"could not read its versions: {inventory.silent.get(host)}", evaluated=False)
         own = inventory.hosts[host]
         upgrades = self.role in own.outdated
-        if self.role != "mesos_slave" and (upgrades or (self.role == "mesos_master" and self.role not in own.running)):
+        starts_before_slaves = self.role in _BEFORE["mesos_slave"] and self.role not in own.running
+        if starts_before_slaves or (upgrades and not is_slave):
             inventory = self._read_inventory("mesos_master", "mesos_slave", self.role)
         if self.role not in own.running and lacks_cgroups(self.site, (self.role,), own):
             return CheckOutcome(False, CGROUP_V2.cause, hint=CGROUP_V2.hint, final=True)

@@ -12,7 +12,7 @@ from runbook.secrets.recognition import holds_secret, may_hold_secret
 from runbook.services.common.daemon.hiding import hidden, shown
 from runbook.site import Site
 from runbook.site.declared import DaemonRole
-from runbook.site.declared_rules import looks_secret, why_refused
+from runbook.site.declared_rules import SETTING_RULES, why_refused
 
 SECRET = "q8Zr3LmXw7Tn2VbK5sYd9HcJ"
 PAYLOADS = Path(__file__).parents[2] / "payloads"
@@ -37,7 +37,7 @@ PAYLOADS = Path(__file__).parents[2] / "payloads"
 )
 def test_a_secret_is_recognised_everywhere(role: DaemonRole, name: str, text: str) -> None:
     line = f"--{name}={text}"
-    assert looks_secret(role, name, text)
+    assert SETTING_RULES[role].looks_secret(name, text)
     assert may_hold_secret(name, text)
     assert any(SECRET in line[start:end] for start, end in literals.spans(line, ()))
     for output in (mask(line), mask_message(line), mask_data({name: text}), shown(hidden(name, text))):
@@ -75,7 +75,7 @@ def test_a_secret_is_recognised_everywhere(role: DaemonRole, name: str, text: st
 )
 def test_real_settings_are_no_secrets(role: DaemonRole, name: str, value: object) -> None:
     assert why_refused(role, name, value) is None
-    assert not looks_secret(role, name, value)
+    assert not SETTING_RULES[role].looks_secret(name, value)
 
 
 def test_the_flags_of_a_real_mesos_are_no_secrets() -> None:

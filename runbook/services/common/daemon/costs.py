@@ -30,6 +30,7 @@ from runbook.engine.change import Change
 from runbook.errors import StepFailed
 from runbook.services.common.daemon.settings import SECONDS, SettingChange, SettingStates
 from runbook.site.declared import DaemonRole
+from runbook.site.declared_rules import SETTING_RULES
 
 UNLISTED = "change-setting"
 """The gate before a restart that changes a setting which is not in the table, or acts only in a leader."""
@@ -308,7 +309,7 @@ _DEFAULTS: Mapping[DaemonRole, Mapping[str, str]] = {
 
 def row_of(role: DaemonRole, name: str) -> CostRow | None:
     """Return the row of a setting; None if the table does not have it."""
-    listed = _normalize_name(role, name)
+    listed = SETTING_RULES[role].normalize(name)
     for row in COSTS[role]:
         if any(fnmatchcase(listed, pattern) for pattern in row.names.split()):
             return row
@@ -371,17 +372,12 @@ def _add_row_gate(restart: Change, row: CostRow | None, change: str) -> Change:
     return restart.with_gate(gate, f"{change}: {row.effect}")
 
 
-def _normalize_name(role: DaemonRole, name: str) -> str:
-    """Return the name under which the table has a setting. Mesos 1.0 renamed `slave` to `agent`, and accepts both."""
-    return name.replace("agent", "slave") if role in ("mesos_master", "mesos_slave") else name
-
-
 def _is_harmless(role: DaemonRole, row: CostRow | None, change: SettingChange) -> bool:
     """Return whether a change costs only the restart: both sides are the default, or the row's `unless` exempts it.
 
     A side that is not set has the default value. If no default is known, the change is not harmless.
     """
-    default = _DEFAULTS.get(role, {}).get(_normalize_name(role, change.name))
+    default = _DEFAULTS.get(role, {}).get(SETTING_RULES[role].normalize(change.name))
     before = change.before.value if change.before else default
     after = change.after.value if change.after else default
     if before is None or after is None:

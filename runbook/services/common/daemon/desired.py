@@ -29,6 +29,7 @@ from runbook.site import HostParameters, Site
 from runbook.site.as_found import FLAGS, flag_entry, found_flags
 from runbook.site.declared import DECLARED_IN, DaemonRole
 from runbook.site.declared_rules import why_refused
+from runbook.site.roles import ROLES
 
 
 def own_settings(values: Mapping[str, str | None]) -> dict[str, Setting | None]:
@@ -43,8 +44,7 @@ def found_settings(site: Site, host: HostParameters, role: DaemonRole) -> dict[s
     """
     settings: dict[str, Setting | None] = {}
     for name, value in found_flags(site, host.name, role).items():
-        is_marathons_znode = (role, name) == ("marathon", "zk")
-        digest = site.marathon.zk_digest if is_marathons_znode else site.mesos.zk_digest
+        digest = site.value(ROLES[role].software if name == "zk" else "mesos").zk_digest  # `zk` is its own znode
         settings[name] = None if value is None else Setting(with_digest(value, digest), "as_found")
     return settings
 
@@ -74,9 +74,7 @@ def seen_from(site: Site, host: HostParameters, flags: Flags) -> Flags:
     The copy has the declared settings and the flags that must not be written. It also has the host and the other
     Marathon hosts, on which host names are resolved when two addresses are compared.
     """
-    peers: tuple[HostParameters, ...] = ()
-    if flags.source.role == "marathon":
-        peers = tuple(peer for peer in site.having("marathon") if peer.name != host.name)
+    peers = flags.source.list_peers(site, host)
     declared = declared_settings(flags.source, site, host)
     unwritable = _find_unwritable_flags(site, host, flags.source.role)
     return replace(flags, host=host, peers=peers, declared=declared, unwritable=unwritable)

@@ -23,7 +23,9 @@ from runbook.services.common.daemon.launch import DaemonProcess, Launch, LaunchQ
 from runbook.services.common.daemon.settings import Setting
 from runbook.services.common.daemon.start_script import Shell
 from runbook.services.common.daemon.unit_file import environment_file
+from runbook.site import HostParameters, Site
 from runbook.site.declared import DaemonRole
+from runbook.site.roles import ROLES
 
 ZK_FILE = "/etc/mesos/zk"
 
@@ -116,7 +118,7 @@ class FlagSource(Packaging):
 
     `unit`: the systemd unit. `directory`: each file in it becomes a flag (empty: none). `defaults`: the files of
     variables, in the order in which they are read. `own`: the flags and variables that have parameters of their own.
-    `names`, `word`: how to recognise the process (`LaunchQuery`). `implied`: the program's defaults for `own`.
+    `implied`: the program's defaults for `own`.
     `znodes`: the flags that name a znode, each with the parameter that has its path.
     `registered`: the flags that a slave registers with. `judged`: others whose change a guard of its own judges.
     """
@@ -126,8 +128,6 @@ class FlagSource(Packaging):
     directory: str
     defaults: tuple[str, ...]
     own: frozenset[str]
-    names: str
-    word: str = ".*"
     implied: Mapping[str, str]
     znodes: Mapping[str, str]
     judged: frozenset[str]
@@ -136,6 +136,8 @@ class FlagSource(Packaging):
     """Settings for which a daemon finds a value by itself. The checks of the chapters show whether it works."""
     shipped: Mapping[str, str] = field(default_factory=dict)
     """The values with which the package ships variables, by origin."""
+    is_named_early: bool = False
+    """Whether its chapter writes `hostname` in a section before the first start."""
     environment_files: tuple[str, ...] = ()
     """Those of the `defaults` that only systemd reads."""
 
@@ -176,6 +178,10 @@ class FlagSource(Packaging):
     def same(self, name: str, value: str, other: str) -> bool:
         """Return whether the program treats two values of a setting as equal."""
         return value.split() == other.split()
+
+    def list_peers(self, site: Site, host: HostParameters) -> tuple[HostParameters, ...]:
+        """Return the other hosts that must resolve the name which the daemon announces."""
+        return ()
 
     def holds_state(self, name: str) -> bool:
         """Return whether the daemon needs a flag to find its state or its cluster. A registration can be reset."""
@@ -297,7 +303,8 @@ class FlagSource(Packaging):
     @property
     def query(self) -> LaunchQuery:
         """The query that reads how the daemon is launched."""
-        return LaunchQuery(self.unit, self.names, self.word, f".*({self.script})|{self.programs}", self.defaults)
+        patterns = ROLES[self.role].process_patterns
+        return LaunchQuery(self.unit, *patterns, f".*({self.script})|{self.programs}", self.defaults)
 
     @property
     def scripts(self) -> list[str]:

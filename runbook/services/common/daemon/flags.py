@@ -208,8 +208,8 @@ class Flags:
 
     @property
     def _has_run(self) -> bool:
-        """Whether the daemon runs, or was set up to. A master gets its own flags in sections before its first start."""
-        is_named = "hostname" in self.upcoming and self.source.role != "mesos_master"
+        """Whether the daemon runs, or was set up to."""
+        is_named = "hostname" in self.upcoming and not self.source.is_named_early
         is_set_up = (self.is_enabled or is_named) and self.source.znodes.keys() <= self.upcoming.keys()
         return bool(self.running) or is_set_up
 

@@ -22,6 +22,7 @@ from runbook.services.common.daemon.writing import (
 )
 from runbook.services.common.daemon.znodes import refusal_of_cluster
 from runbook.site import HostParameters, Role
+from runbook.site.roles import ROLES
 from runbook.steps.units import ReportOnlyStep
 
 
@@ -107,7 +108,7 @@ def _find_declared_refusal(host: HostFacts, daemons: Mapping[str, Flags]) -> tup
         if is_switch is not None:
             _require_accepted(new, is_switch, flags, host)
         edits = edits_for(flags.declared, flags)
-        if not flags.running and flags.source.role != "mesos_slave":
+        if not flags.running and ROLES[flags.source.role].has_leader:  # then they share one state
             _require_identity_of_others(edits, flags, daemons)
         if is_switch is None and flags.launch.process:
             return (

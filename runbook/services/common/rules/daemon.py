@@ -50,8 +50,6 @@ class HostDaemon:
 
     role: ClassVar[Role]
     area: ClassVar[Area]
-    name: ClassVar[str]
-    """The usual name of its unit."""
     chapter: ClassVar[str]
     """The chapter that installs and starts it."""
     callers: ClassVar[tuple[Role, ...]] = ()
@@ -70,14 +68,19 @@ class HostDaemon:
         return self.cluster.site.on(self.host.name)
 
     @property
+    def name(self) -> str:
+        """The usual name of its unit."""
+        return ROLES[self.role].unit
+
+    @property
     def program(self) -> str:
         """The name under which the daemon logs."""
-        return self.name
+        return ROLES[self.role].syslog_name.format(site=self.site) or self.name
 
     @property
     def ports(self) -> tuple[int, ...]:
         """The daemon's ports in the parameters; the first is for its clients."""
-        return ()
+        return tuple(map(self.site.value, ROLES[self.role].ports))
 
     @cached_property
     def _search(self) -> ProcessSearch:
@@ -331,7 +334,7 @@ class HostDaemon:
 class DockerOnHost(HostDaemon):
     """Docker's daemon."""
 
-    role, area, name, chapter = "docker", Area.DOCKER, "docker", "5"
+    role, area, chapter = "docker", Area.DOCKER, "5"
 
 
 D = TypeVar("D", bound=HostDaemon)

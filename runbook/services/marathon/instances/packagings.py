@@ -16,6 +16,7 @@ from runbook.hosts.facts.paths import HostFile
 from runbook.services.common.daemon.flag_source import ConfiguredFlag, Edit, FlagSource, is_variable
 from runbook.services.common.daemon.launch import DaemonProcess, Launch, LaunchQuery
 from runbook.services.common.daemon.unit_file import split_words
+from runbook.site import HostParameters, Site
 
 OPTIONS = "/usr/share/marathon/conf/application.ini"
 """From 1.5 on, the start script adds the words in this file to the command line (sbt-native-packager)."""
@@ -96,6 +97,9 @@ class MarathonPackaging(FlagSource):
         ("plugin_conf", "plugin_dir"),
         ("mesos_authentication", "mesos_authentication_principal"),
     )
+
+    def list_peers(self, site: Site, host: HostParameters) -> tuple[HostParameters, ...]:
+        return tuple(peer for peer in site.having(self.role) if peer.name != host.name)
 
     @property
     def known(self) -> dict[str, bool]:

@@ -68,7 +68,6 @@ _VARIABLES_ONLY = (1, 5)
 """The first version whose package does not read `CONF`."""
 _COMMAND_VARIABLES = (1, 3, 7)
 """The first version whose start script passes the flags on in variables."""
-_NAMES, _WORD = ROLES["marathon"].process_patterns
 """The name of Marathon's process, and one of its arguments."""
 _DIGESTS = {"master": "mesos.zk_digest", "zk": "marathon.zk_digest"}
 """The parameter with the credentials in the URL of each flag."""
@@ -186,8 +185,6 @@ def flag_source(site: Site) -> packagings.MarathonPackaging:
         defaults=(ENVIRONMENT, DEFAULTS) if reads_directory(site) else (DEFAULTS,),
         environment_files=(ENVIRONMENT,),
         own=frozenset(own),
-        names=_NAMES,
-        word=_WORD,
         implied={"http_port": str(PORT)},
         znodes={"master": MESOS, "zk": MARATHON},
         judged=frozenset(_DIGESTS),
@@ -211,7 +208,7 @@ def drift(site: Site, flags: Flags) -> tuple[FactStep, ...]:
         PackagedUnit(PROGRAM, site.marathon.package, own_drop_ins, allowed=site.marathon.allowed_drop_ins),
         ForeignFlags(flags.source, frozenset({*site.marathon.allowed_flags, *flags.declared})),
         DaemonPaths(PROGRAM, paths, directories=(CONF,) if reads_directory(site) else ()),
-        StrayDaemons(PROGRAM, _NAMES, _WORD),
+        StrayDaemons(PROGRAM, *ROLES["marathon"].process_patterns),
     )
 
 

@@ -24,7 +24,7 @@ RESTORING = KnownCause(
 class MarathonOnHost(HostDaemon):
     """An instance of Marathon."""
 
-    role, area, name, chapter = "marathon", Area.MARATHON, "marathon", "4"
+    role, area, chapter = "marathon", Area.MARATHON, "4"
     callers = ("marathon",)
     port_flag = "https?_port"
     start_by_hand = (

@@ -18,14 +18,10 @@ from runbook.steps.services import Guard
 class MasterOnHost(HostDaemon):
     """A Mesos master."""
 
-    role, area, name, chapter = "mesos_master", Area.MASTERS, "mesos-master", "2"
+    role, area, chapter = "mesos_master", Area.MASTERS, "2"
     callers = ("mesos_master", "marathon", "mesos_slave")
     port_flag = "port"
     start_by_hand = "Check that it has its replicated_log, and the same quorum as the other masters"
-
-    @property
-    def ports(self) -> tuple[int, ...]:
-        return (self.site.mesos.master.port,)
 
     def guard(self) -> Guard | None:
         # `leaderless` counts only while no master leads, and then a chapter that began now would set it too.
@@ -45,18 +41,10 @@ class MasterOnHost(HostDaemon):
 class SlaveOnHost(HostDaemon):
     """A Mesos slave."""
 
-    role, area, name, chapter = "mesos_slave", Area.SLAVES, "mesos-slave", "3"
+    role, area, chapter = "mesos_slave", Area.SLAVES, "3"
     callers = ("mesos_master",)
     port_flag = "port"
     start_by_hand = "Check that it was not drained, and that tasks which have outlived it may end"
-
-    @property
-    def program(self) -> str:
-        return self.site.mesos.slave_program
-
-    @property
-    def ports(self) -> tuple[int, ...]:
-        return (self.site.mesos.slave.port,)
 
     @property
     def is_drained(self) -> bool:

@@ -38,7 +38,7 @@ _LOST_CONNECTION = re.compile(
 class ZooKeeperOnHost(HostDaemon):
     """A member of the ensemble."""
 
-    role, area, name, chapter = "zookeeper", Area.ZOOKEEPER, "zookeeper", "1"
+    role, area, chapter = "zookeeper", Area.ZOOKEEPER, "1"
     callers = ("mesos_master", "marathon", "mesos_slave")
     start_by_hand = "Check its myid and its server lines, and that it has data unless the others have a quorum"
 
@@ -57,10 +57,7 @@ class ZooKeeperOnHost(HostDaemon):
 
     @property
     def ports(self) -> tuple[int, ...]:
-        zookeeper = self.site.zookeeper
-        if len(self.site.having("zookeeper")) == 1:
-            return (zookeeper.client_port,)
-        return zookeeper.client_port, zookeeper.quorum_port, zookeeper.election_port
+        return super().ports[:1] if len(self.site.having("zookeeper")) == 1 else super().ports
 
     @cached_property
     def own_process(self) -> ProcessDetails | None:
