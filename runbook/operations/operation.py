@@ -54,7 +54,7 @@ class Operation(Chapter):
         section = self._chapter_run.sections.running
         assert section is not None
         steps = section.steps
-        rows = [step for step in steps if step.status != Status.OK]
+        rows = [(step.host, step.step, step.status.value, step.summary) for step in steps if step.status != Status.OK]
         counts = ", ".join(f"{count} {status}" for status, count in Counter(step.status for step in steps).items())
         caption = f"{plural(len(steps), 'step')}: {counts}" if steps else "nothing to do"
         frame = pd.DataFrame(rows, columns=["host", "step", "status", "summary"])
