@@ -2,7 +2,7 @@
 
 The facts are in a `FactStore`, in memory only, because they hold secrets. `cache` is the open chapter's access to it.
 Once closed, it keeps nothing until it is opened again, because daemons may still be starting. An unknown fact is never
-kept. docs/architecture.md, "Reading each fact once", lists who gets kept facts.
+kept. docs/architecture.md, "Reading each fact once", tells who gets kept facts.
 """
 
 from __future__ import annotations
