@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import re
 
 from tests.support.lint.scripts_sent import kinds, strings_of_sh
@@ -43,10 +44,6 @@ def test_no_further_module_reads_a_host_by_itself() -> None:
 
 
 def test_only_commands_have_a_probe() -> None:
-    """The collector's probe is its own dry run. A judged step and a rollback pass on the probe of a user's."""
-    assert {kind.__name__ for kind in kinds() if "probe" in vars(kind)} == {
-        "Command",
-        "FormerDaemon",
-        "JudgedStep",
-        "RunGarbageCollector",
-    }
+    """The collector's probe is its own dry run."""
+    probing = {kind.__name__ for kind in kinds() if "Probe(" in inspect.getsource(kind)}
+    assert probing == {"Command", "RunGarbageCollector"}

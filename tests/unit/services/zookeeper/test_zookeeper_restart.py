@@ -57,7 +57,7 @@ def without_systemd(host: ModelHost) -> ModelHost:
 def test_a_member_inherits_what_no_file_sets(state: ModelHost, exports: bytes | None) -> None:
     change = service(site()).plan_on(state.facts(), frozenset())
     assert change is not None
-    assert (change.payload.shell.encode(), change.gates) == (exports, ())
+    assert (change.payload.shell.encode() or None, change.gates) == (exports, ())
 
 
 @pytest.mark.parametrize(
