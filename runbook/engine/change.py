@@ -71,6 +71,8 @@ class ChangeUndo:
     """The change replaces a daemon by a new instance, and can keep the former one for a rollback."""
     is_revocable: bool = False
     """Set by the engine for `FactStep.script` if it will roll this restart back, should it fail."""
+    of_other_record: bool = False
+    """The change is a rollback of what another record has written."""
     is_rollback: bool = False
     """Set by the engine on the change that rolls a restart back. The files then differ from the parameters."""
 

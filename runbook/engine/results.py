@@ -34,6 +34,7 @@ class StepResult:
     `routine`: every such run skips the step, so the terminal need not give the reason.
     `lists_tasks`: in a plan, the diff lists the tasks that its gate sums up.
     `lacks_room`: in a plan, the new tasks do not fit on the slaves.
+    `of_other_record`: the step is a rollback of what another record has written.
     `files`: in a plan, the marks of the files that the step writes or watches (`file_marks.py`).
     `touches`: in a plan, the files that its change alters.
     `output`, `attempted`: if its script failed, the part of `summary` that it printed, and the diff of its change.
@@ -53,6 +54,7 @@ class StepResult:
     routine: bool = field(default=False, kw_only=True, compare=False)
     lists_tasks: bool = field(default=False, kw_only=True, repr=False, compare=False)
     lacks_room: bool = field(default=False, kw_only=True, repr=False, compare=False)
+    of_other_record: bool = field(default=False, kw_only=True, repr=False, compare=False)
     files: Mapping[str, Sequence[str]] = field(default_factory=dict, kw_only=True, repr=False, compare=False)
     touches: Sequence[str] = field(default=(), kw_only=True, repr=False, compare=False)
     output: str = field(default="", kw_only=True, repr=False, compare=False)
@@ -73,6 +75,7 @@ class StepResult:
             "seconds": round(self.seconds, 3),
             **({"uncertain": True} if self.uncertain else {}),
             **({"routine": True} if self.routine else {}),
+            **({"of_other_record": True} if self.of_other_record else {}),
         }
 
     def record(self) -> Self:

@@ -6,10 +6,15 @@ StartAutomationExecution).
 
 from __future__ import annotations
 
+import json
+import os
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
+from typing import ClassVar
 
+SCOPE_VARIABLE = "RUNBOOK_SCOPE"
+"""Environment variable that passes a chapter's `Scope` to its Jupyter kernel."""
 READ_ONLY_HINT = "make the change by other means; or, if the runbook may change that host, remove its `read_only`"
 
 
@@ -73,3 +78,16 @@ class Targets:
         if self.max_errors is None or len(failed) <= self.max_errors.of(hosts):
             return None
         return f"not started: {', '.join(failed)} failed, and --max-errors is {self.max_errors}"
+
+
+class NamedHosts:
+    """The hosts that `--hosts` names. They are no argument of a step, so that no caller can leave them out."""
+
+    of_open_chapter: ClassVar[Collection[str] | None] = None
+
+    @classmethod
+    def in_force(cls) -> Collection[str]:
+        """Return those of the open chapter; in a cell before or after it, those of the kernel. Empty for all hosts."""
+        if cls.of_open_chapter is not None:
+            return cls.of_open_chapter
+        return json.loads(os.environ.get(SCOPE_VARIABLE, "{}")).get("hosts") or ()

@@ -49,6 +49,7 @@ class StepEvent(TypedEvent):
     routine: bool = False
     lists_tasks: bool = False
     lacks_room: bool = False
+    of_other_record: bool = False
     files: Mapping[str, Sequence[str]] = field(default_factory=dict)
     touches: Sequence[str] = ()
     output: str = ""

@@ -14,8 +14,6 @@ from runbook.engine.typed_events import (
 
 ROLLBACK = "rollback of "
 """The label of a step that takes back a file or a restart begins with this, and ends with the path or the label."""
-OF_OTHER_RECORD = "undo the write of record"
-"""The summary of a rollback begins with this if the write is not one of its own record."""
 
 
 def subject_of(step: StepEvent) -> str:
@@ -48,7 +46,7 @@ def pair_with_rollbacks(placed: Iterable[tuple[object, StepEvent]]) -> list[tupl
         if not step.step.startswith(ROLLBACK):
             if step.status in (Status.CHANGED, Status.FAILED, Status.UNREACHABLE):
                 earlier.append((section, step))
-        elif step.summary.startswith(OF_OTHER_RECORD) or (subject.startswith("/") and step.diff):
+        elif step.of_other_record or (subject.startswith("/") and step.diff):
             continue
         elif earlier and (subject.startswith("/") or earlier[-1][0] == section):
             if step.status == Status.CHANGED:

@@ -92,6 +92,8 @@ def _add_later_fields(entry: Entry) -> Entry:
             return entry | {"format": 1}
         case "check" if "tried" in entry:
             return {"evaluated": entry["tried"]} | entry
+        case "step" if entry.get("summary", "").startswith("undo the write of record "):
+            return entry | {"of_other_record": True}
         case "section_skipped" if "outside" not in entry:
             return entry | {"outside": entry["reason"].startswith("outside")}
         case "section_finished" if "drift" not in entry and entry["outcome"] == "drift":

@@ -24,6 +24,7 @@ from runbook.engine.gates.rounds import cleared
 from runbook.engine.gates.values import ChangedValues
 from runbook.engine.modes import NOT_SELECTED, Mode, Status
 from runbook.engine.results import ApplyResult, StepResult
+from runbook.engine.targets import NamedHosts
 from runbook.errors import (
     ApplyFailed,
     CheckFailed,
@@ -36,7 +37,6 @@ from runbook.errors import (
     TunnelFailed,
 )
 from runbook.hosts.executions.recording import StepRequests
-from runbook.run.resuming.scope import Scope
 
 Client = TypeVar("Client")
 State = TypeVar("State")
@@ -152,7 +152,7 @@ def run(
     failed. In a rollout on selected hosts (`--hosts`) the step is skipped.
     """
     attempt = _Attempt(step, client, mode, approval)
-    if Scope.in_force().hosts:
+    if NamedHosts.in_force():
         return attempt.record(Status.SKIPPED, f"{NOT_SELECTED}: it concerns the whole cluster")
     try:
         if mode is not Mode.APPLY:

@@ -201,6 +201,8 @@ class StepRun:
                 result = replace(result, touches=sorted(path for path in self.step.touches if path.startswith("/")))
             if self.pending is not None and not result.uncertain:
                 self._record_planned_script(result.host, self.pending)
+        if any(change and change.undo.of_other_record for change in (self.change, self.attempted)):
+            result = replace(result, of_other_record=True)
         if result.status is Status.SKIPPED and self.change is not None and not self.change.is_evaluated:
             result = replace(result, routine=True)  # the host has nothing with which to compare it
         if result.status is Status.OK and self.reading is not None:

@@ -21,10 +21,10 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from runbook.engine.change import Change
+from runbook.engine.change import Change, ChangeUndo
 from runbook.engine.diff import lines_of, unified_diff
 from runbook.engine.step import FactStep
-from runbook.engine.undone import OF_OTHER_RECORD, ROLLBACK
+from runbook.engine.undone import ROLLBACK
 from runbook.hosts.executions.execution import MAIN, marked
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileDigest, FileText, PathStatus, text_of
@@ -258,7 +258,7 @@ class FormerFile(FactStep):
         if self.of_record:
             is_secret = self.kept.is_secret or _is_private(after)  # a state file of format 1 marks no secret
             diff = "" if is_secret else self._read_diff(host, source)
-            return Change(f"{OF_OTHER_RECORD} {self.of_record}", diff)
+            return Change(f"undo the write of record {self.of_record}", diff, undo=ChangeUndo(of_other_record=True))
         if before == NO_FILE:
             return Change("remove the file, which did not exist before")
         return Change("put the former file back")

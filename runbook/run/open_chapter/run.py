@@ -29,6 +29,7 @@ from runbook.engine.applying.safe_point import Aborted
 from runbook.engine.modes import Mode
 from runbook.engine.outcomes import Outcome
 from runbook.engine.own_commands import NOT_RUN
+from runbook.engine.targets import NamedHosts
 from runbook.engine.typed_events import (
     StepEvent,
     decode,
@@ -122,7 +123,7 @@ class ChapterRun:
         self._record = ChapterRecord(self.chapter, self.launcher, observe)
         self.chapter.directory = self._record.directory
         ChapterRun.open_chapter = self.chapter
-        Scope.of_open_chapter = self.scope
+        NamedHosts.of_open_chapter = self.scope.hosts
         exit_handlers.register(self.chapter.close)
         self._record.write_start()
         if self.launcher.is_batch:
@@ -406,7 +407,7 @@ class ChapterRun:
         if self._guard is not None:
             self._guard.is_closing = True
         ChapterRun.open_chapter = None
-        Scope.of_open_chapter = None
+        NamedHosts.of_open_chapter = None
         is_left = self._is_left()
         error = sys.exception()
         with ExitStack() as cleanup:  # in reverse order

@@ -9,14 +9,14 @@ import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, ClassVar, Self
+from typing import TYPE_CHECKING, Any, Self
 
 import msgspec
 
 from runbook._util.decoding import from_json
 from runbook.engine.modes import Mode
 from runbook.engine.outcomes import Outcome
-from runbook.engine.targets import READ_ONLY_HINT, Limit, Targets
+from runbook.engine.targets import READ_ONLY_HINT, SCOPE_VARIABLE, Limit, Targets
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.run.resuming.interval import Span, parts, select
 from runbook.site import Role, Site
@@ -24,8 +24,6 @@ from runbook.site import Role, Site
 if TYPE_CHECKING:
     from runbook.run.notebooks import Notebook  # imports papermill, which a starting kernel does not need
 
-VARIABLE = "RUNBOOK_SCOPE"
-"""Environment variable that passes the scope of a rollout to its Jupyter kernels, as JSON."""
 ALSO_CHANGED: Mapping[Role, tuple[Role, ...]] = {
     "zookeeper": ("mesos_master", "mesos_slave", "marathon"),  # /etc/mesos/zk
     "mesos_master": ("mesos_slave", "marathon"),  # rsyslog
@@ -72,9 +70,6 @@ class Scope:
     span: Span | None = None
     notebook: str = ""
 
-    of_open_chapter: ClassVar[Scope | None] = None
-    """The scope of the chapter that is open in this process. `ChapterRun` sets it."""
-
     @classmethod
     def of_options(cls, options: Mapping[str, Any]) -> Self:
         """Return the scope of a rollout from its options, as `options` returns them.
@@ -109,19 +104,11 @@ class Scope:
     @classmethod
     def of_environment(cls) -> Self:
         """Return the scope that the rollout passed to this Jupyter kernel; without a rollout, everything."""
-        return from_json(os.environ.get(VARIABLE, "{}"), cls)
-
-    @classmethod
-    def in_force(cls) -> Scope:
-        """Return the scope of the open chapter; in a cell before or after it, that of the kernel.
-
-        It is no argument of a step, so that no caller can leave it out.
-        """
-        return cls.of_open_chapter or cls.of_environment()
+        return from_json(os.environ.get(SCOPE_VARIABLE, "{}"), cls)
 
     def environment(self) -> dict[str, str]:
         """Return the environment variable for the Jupyter kernel of a chapter."""
-        return {VARIABLE: msgspec.json.encode(self).decode()}
+        return {SCOPE_VARIABLE: msgspec.json.encode(self).decode()}
 
     def options(self) -> dict[str, str]:
         """Return the options of the command line that lead to this scope, by name, without those that are empty."""

@@ -21,7 +21,7 @@ def explain(command: str, mode: Mode = Mode.APPLY, selected: frozenset[str] | No
     """Return the error of a section whose diagnosis has a finding with this command."""
     findings = Findings("masters", (Finding("node1", "it is down", "", "repair it", command=command),))
     hosts = SimpleNamespace(targets=Targets(selected))
-    chapter = SimpleNamespace(mode=mode, number=number, hosts=lambda: hosts, _diagnose=lambda *_: findings)
+    chapter = SimpleNamespace(mode=mode, number=number, hosts=lambda: hosts, explain_failure=lambda *_: findings)
 
     def fail() -> None:
         raise ApplyFailed("the start has failed")

@@ -10,6 +10,7 @@ import pytest
 from runbook.engine.change import Change
 from runbook.engine.modes import Mode, Status
 from runbook.engine.outcomes import of_event
+from runbook.engine.typed_events import StepEvent
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import Probe
 from runbook.hosts.facts.lines import facts
@@ -46,7 +47,7 @@ def test_foreign_drift_is_reported_and_kept(fleet: Fleet, tmp_path: Path, mode: 
     with fleet.hosts(mode) as hosts:
         report, command = hosts.apply(steps)
         assert (report.status, report.summary, report.diff) == ("kept", f"foreign file {foreign}", f"+{foreign}\n")
-        assert of_event({"event": "step", **report.row()}, mode) == outcome
+        assert of_event(StepEvent.of(report.row()), mode) == outcome
         assert foreign.exists()
         # The steps after it are not affected.
         assert command.status is (Status.CHANGED if mode is Mode.APPLY else Status.WOULD_CHANGE)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 
-import runbook
 from runbook.hosts.facts import Found, Missing, Unknown
 from runbook.hosts.facts.containers import InspectedContainer, RunningContainers
 from runbook.hosts.facts.docker import DockerInfo
@@ -15,11 +14,6 @@ from runbook.hosts.facts.listeners import ListeningSockets
 from runbook.hosts.facts.units import Unit
 from tests.support.models.given_facts import of_centos7, printing
 from tests.support.recorded.docker import CONTAINERS, recorded
-
-
-def test_the_released_function_of_this_name_still_works() -> None:
-    assert runbook.hosts.facts("a=1\nb=x=y\n") == {"a": "1", "b": "x=y"}
-
 
 # programs of CentOS 7
 

@@ -43,7 +43,7 @@ def transition(directory: Path, before: str, after: str, lost: str = "", more: s
     [
         ("drain_slaves", "hosts: no slave is named"),
         ("drain_slaves hosts=node9", "the site has no slave node9"),
-        ("drain_slaves hosts=[node1] minutes=.inf", "inf is not a number above 0"),
+        ("drain_slaves hosts=[node1] minutes=.inf", "not a finite decimal number"),
         ("drain_slaves hosts=node1 command=/no/such", "/no/such is not an executable file"),
         ("drain_slaves hosts=node1 command=a'b", "no closing quotation"),
         ("drain_slaves host=node1", "did you mean hosts?"),

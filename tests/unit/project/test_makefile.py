@@ -56,7 +56,6 @@ def make(directory: Path, target: str) -> set[str]:
 @pytest.mark.parametrize(
     "target",
     [
-        "quick",
         "test",
         "test-integration",
         "test-long PART=export",

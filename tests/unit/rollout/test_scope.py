@@ -8,7 +8,7 @@ import pytest
 
 from runbook.engine.modes import Mode
 from runbook.engine.outcomes import Outcome
-from runbook.engine.targets import Limit, Targets
+from runbook.engine.targets import SCOPE_VARIABLE, Limit, Targets
 from runbook.errors import ParameterError
 from runbook.run.notebooks import Notebook
 from runbook.run.resuming import scope
@@ -94,7 +94,7 @@ def test_scope_reaches_the_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
     assert Scope.of_environment() == Scope()
     completed = (Completed("4.2", "Start", 1),)
     sent = Scope("4.2", "", ("node2",), "1", "", 2, completed, Outcome.CHANGED, Span(("4.1", "4.2"), 1))
-    monkeypatch.setenv(scope.VARIABLE, sent.environment()[scope.VARIABLE])
+    monkeypatch.setenv(SCOPE_VARIABLE, sent.environment()[SCOPE_VARIABLE])
     assert Scope.of_environment() == sent
 
 

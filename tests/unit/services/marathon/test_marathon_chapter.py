@@ -17,6 +17,7 @@ from runbook.engine.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.engine.modes import Status, Verdict
 from runbook.engine.outcomes import Outcome
 from runbook.engine.results import ApplyResult
+from runbook.engine.targets import SCOPE_VARIABLE
 from runbook.errors import ApplyFailed, ChapterFailed, CheckFailed, EndpointUnreachable, ParameterError
 from runbook.records import journal
 from runbook.run.resuming import scope
@@ -255,7 +256,7 @@ def test_without_drills_hello_is_left_alone(opened: Opener, mode: str) -> None:
 
 def test_only_a_selected_leader_must_have_the_settings(opened: Opener, monkeypatch: pytest.MonkeyPatch) -> None:
     framework = MarathonFramework("marathon", "id", ClusterState.of({}), ("--ha is true, expected false",))
-    monkeypatch.setenv(scope.VARIABLE, scope.Scope.of_options({"hosts": "node1"}).environment()[scope.VARIABLE])
+    monkeypatch.setenv(SCOPE_VARIABLE, scope.Scope.of_options({"hosts": "node1"}).environment()[SCOPE_VARIABLE])
     monkeypatch.setattr(marathon_framework, "ask", lambda site: framework)
     monkeypatch.setattr(MarathonFramework, "registered", lambda self: CheckOutcome(not self.settings, "", final=True))
     monkeypatch.setattr(MarathonChapter, "explain_failure", lambda *_: None)

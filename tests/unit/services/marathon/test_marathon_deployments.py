@@ -14,6 +14,7 @@ from runbook.engine.gates.approval import Approval
 from runbook.engine.modes import Mode, Status
 from runbook.engine.outcomes import Outcome
 from runbook.engine.results import ApplyResult
+from runbook.engine.typed_events import StepEvent
 from runbook.errors import (
     AppInvalid,
     AppLocked,
@@ -90,7 +91,7 @@ def test_only_apply_creates_a_missing_app(
     assert ("/hello" in fake.apps) == (mode is Mode.APPLY)
     (step,) = (event for event in recorded if event["event"] == "step")
     assert (step["host"], step["step"]) == ("marathon", "app /hello")
-    assert outcomes.of_event(step, mode) is outcome
+    assert outcomes.of_event(StepEvent.of(step), mode) is outcome
 
 
 @pytest.mark.parametrize("mode", list(Mode))

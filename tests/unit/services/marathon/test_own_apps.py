@@ -18,6 +18,7 @@ import tenacity
 from runbook.engine.change import Change
 from runbook.engine.hosts import Hosts, Output
 from runbook.engine.modes import Status, Verdict
+from runbook.engine.targets import SCOPE_VARIABLE
 from runbook.errors import (
     ApplyFailed,
     ChapterFailed,
@@ -126,7 +127,7 @@ def cluster(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Iterato
 
 def in_rollout(monkeypatch: pytest.MonkeyPatch, notebook: str) -> None:
     running = replace(scope.EVERYTHING, span=Span(), notebook=notebook)
-    monkeypatch.setenv(scope.VARIABLE, running.environment()[scope.VARIABLE])
+    monkeypatch.setenv(SCOPE_VARIABLE, running.environment()[SCOPE_VARIABLE])
 
 
 def test_the_temporary_container_is_kept_on_docker_by_the_names_of_slaves(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -539,7 +540,7 @@ def test_a_second_apply_creates_no_temporary_app(cluster: Cluster) -> None:
 def test_an_app_whose_deployment_is_not_selected_fails_no_apply(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv(scope.VARIABLE, scope.Scope.of_options({"hosts": "node1"}).environment()[scope.VARIABLE])
+    monkeypatch.setenv(SCOPE_VARIABLE, scope.Scope.of_options({"hosts": "node1"}).environment()[SCOPE_VARIABLE])
     result = cluster.open("apply", None).check_app_answers()
     assert result.outcome.text == "not selected: the deployment of the app; there is no app /hello"
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 
+from runbook.engine.targets import SCOPE_VARIABLE
 from runbook.errors import ChapterFailed, DriftFound
 from runbook.hosts.facts import Unknown
 from runbook.hosts.facts.logs import LogLines, MatchingLines
@@ -13,7 +14,6 @@ from runbook.hosts.facts.system import ProgramVersion
 from runbook.overview import preflight
 from runbook.overview.chapter import NOT_INSTALLED, SOFTWARE, Overview, agreement, versions
 from runbook.overview.preflight import Preflight
-from runbook.run.resuming import scope
 from runbook.run.resuming.scope import Scope
 from runbook.views.findings import Finding, Severity
 from tests.support.models.docker import HUNG, add_container, running_docker, silenced, without_docker
@@ -139,7 +139,7 @@ def node2_refuses(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> P
 def test_a_plan_fails_on_a_host_that_is_not_ready(
     node2_refuses: Path, selected: tuple[str, ...], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv(scope.VARIABLE, Scope(hosts=selected).environment()[scope.VARIABLE])
+    monkeypatch.setenv(SCOPE_VARIABLE, Scope(hosts=selected).environment()[SCOPE_VARIABLE])
     chapter = Overview.open(node2_refuses, "plan")
     chapter.check_hosts()
     with pytest.raises(ChapterFailed, match="node2: the key was refused"):
@@ -150,7 +150,7 @@ def test_a_plan_fails_on_a_host_that_is_not_ready(
 def test_a_host_that_is_left_out_need_not_be_ready(
     node2_refuses: Path, mode: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv(scope.VARIABLE, Scope(hosts=("node1",)).environment()[scope.VARIABLE])
+    monkeypatch.setenv(SCOPE_VARIABLE, Scope(hosts=("node1",)).environment()[SCOPE_VARIABLE])
     chapter = Overview.open(node2_refuses, mode)
     chapter.check_hosts()
     summary = chapter.finish()

@@ -97,7 +97,7 @@ def test_an_argument_or_a_variable_names_the_configuration(
 def test_adopt_reads_the_directory(binds: str, environment: str, config: str, directory: str | None) -> None:
     host = model(container(binds, environment), config).unit("docker", 7).run(7, "/usr/bin/dockerd")
     output, survey = host.facts(), containers.ContainerSurvey.read(host.facts())
-    parameters = survey.registry
+    parameters = survey.sections.get("registry")
     assert parameters is not None
     assert parameters["data_dir"] == directory
     assert len(list(containers.findings("node1", survey))) == (directory is None)
