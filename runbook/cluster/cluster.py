@@ -12,8 +12,8 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Hashable
-from contextlib import ExitStack
-from functools import partial, update_wrapper
+from contextlib import AbstractContextManager, ExitStack
+from functools import partial, update_wrapper, wraps
 from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, Generic, ParamSpec, Self, TypeVar
 
 from runbook.site import Role, Site
@@ -21,6 +21,7 @@ from runbook.site import Role, Site
 if TYPE_CHECKING:
     from runbook.engine.hosts import Hosts
 
+C = TypeVar("C")
 T = TypeVar("T")
 P = ParamSpec("P")
 
@@ -104,6 +105,20 @@ class Question(Generic[P, T]):
 
 def question(ask: Callable[Concatenate[Any, P], T]) -> Question[P, T]:
     """Declare a `Question`. If its result can hold errors, it reports each daemon with `Cluster.note`."""
+    return Question(ask)
+
+
+def client_question(
+    connect: Callable[[Cluster], AbstractContextManager[C]], method: Callable[Concatenate[C, P], T]
+) -> Question[P, T]:
+    """Declare the `Question` that one method of a client answers."""
+
+    @wraps(method)
+    def ask(cluster: Cluster, /, *arguments: P.args, **options: P.kwargs) -> T:
+        with connect(cluster) as client:
+            answer: T = getattr(client, method.__name__)(*arguments, **options)
+        return answer
+
     return Question(ask)
 
 

@@ -239,14 +239,16 @@ def of_site(site: Site) -> SourceContent:
 
     Details that cannot be read become `notes`. Raises ParameterError and ServiceError.
     """
-    from runbook.services.marathon.client import Marathon
+    from runbook.cluster.cluster import Cluster
+    from runbook.services.marathon.questions import defined_apps, defined_pods, group_dependencies, listed_tasks
 
     if not site.having("marathon"):
         raise ParameterError.of(site.file, "hosts", "no host has the role marathon", _EXAMPLE)
     site.missing_secrets()  # resolves all secrets, so that they are recognised in the definitions
     content = SourceContent(is_live=True, site=site)
-    with Marathon.of(site) as marathon:
-        apps, pods, groups, tasks = marathon.apps(), marathon.pods(), marathon.group_dependencies(), marathon.tasks()
+    with Cluster(site) as cluster:
+        apps, pods = defined_apps(cluster), defined_pods(cluster)
+        groups, tasks = group_dependencies(cluster), listed_tasks(cluster)
     of_app: dict[str, list[Any]] = {}
     for task in tasks:
         of_app.setdefault(task["appId"], []).append(task)
@@ -282,12 +284,11 @@ def _add_cluster(
 
 def _add_slave_attributes(site: Site, content: SourceContent) -> None:
     """Ask the Mesos masters for each slave's attributes and hostname, and add them to `content.slaves`."""
-    from runbook.services.mesos.client import masters_of
+    from runbook.cluster.cluster import Cluster
+    from runbook.services.mesos.questions import leader_state
 
-    with masters_of(site) as masters:
-        content.slaves.extend(
-            {**slave.attribute_texts, "hostname": slave.hostname} for slave in masters.cluster().slaves
-        )
+    slaves = leader_state(Cluster(site)).slaves
+    content.slaves.extend({**slave.attribute_texts, "hostname": slave.hostname} for slave in slaves)
 
 
 def _add_image_digests(site: Site, content: SourceContent) -> None:

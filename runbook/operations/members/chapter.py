@@ -32,17 +32,16 @@ from runbook.services.common.systems import require_systemd
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.apps.stranded import stranded_tasks
 from runbook.services.marathon.chapter import MarathonChapter
-from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.instances.steps import flag_source as marathon_flags
 from runbook.services.marathon.instances.steps import restart_stalled
-from runbook.services.marathon.questions import marathon_instances
+from runbook.services.marathon.questions import listed_tasks, marathon_instances
 from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.flags import SLAVE, flag_source, replicated_log
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.mesos.master.checks import find_voting
 from runbook.services.mesos.master.steps import QUORUM, quorum_consequence
-from runbook.services.mesos.questions import master_ensemble
+from runbook.services.mesos.questions import leader_state, master_ensemble
 from runbook.services.mesos.slave.chapter import MesosSlaves
 from runbook.services.mesos.slave.maintenance import MachineState, MaintenanceMode
 from runbook.services.mesos.workload import MesosWorkload
@@ -272,10 +271,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         """Return findings for the tasks that Marathon still counts on a slave that is gone."""
         if not self.site.having("marathon"):
             return Findings(self.site.name, ())
-        with masters_of(self.site) as clients, Marathon.of(self.site) as marathon:
-            findings = stranded_tasks(
-                clients.cluster(), marathon.tasks(), host_names(self._chapter_run.reachable), time.time()
-            )
+        state, tasks = leader_state(Cluster(self.site)), listed_tasks(Cluster(self.site))
+        findings = stranded_tasks(state, tasks, host_names(self._chapter_run.reachable), time.time())
         return Findings(self.site.name, tuple(findings))
 
     def _wait_for_voters(self, hosts: Members, needed: int) -> None:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 import pandas as pd
 
 from runbook._util.wording import plural
+from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change, ChangePayload
 from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.engine.gates.request import GateRequest
@@ -27,6 +28,7 @@ from runbook.services.registry.client import Registry
 from runbook.services.registry.directory import StorageDirectory
 from runbook.services.registry.inventory import RegistryInventory
 from runbook.services.registry.names import ImageName
+from runbook.services.registry.questions import image_digest
 from runbook.site import Site
 from runbook.steps.api import ApiStep
 from runbook.steps.container_host import named_container
@@ -172,8 +174,7 @@ class CopiedImage(ApiStep[Registry, bool]):
 def has_image(site: Site, image: str) -> CheckOutcome:
     """Check that the registry of a site has an image. Raises ServiceError."""
     name = ImageName.parse(image)
-    with Registry.of(site) as registry:
-        digest = registry.find_digest(*name)
+    digest = image_digest(Cluster(site), *name)
     text = f"{name} is {digest}" if digest else f"{site.registry_address} has no {name}"
     return CheckOutcome(digest is not None, text, hint="push the image there, then repeat this command", final=True)
 

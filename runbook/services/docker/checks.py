@@ -20,6 +20,7 @@ from typing import Any
 import pandas as pd
 
 from runbook._util.wording import plural
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.first_pass import require_fresh_facts
 from runbook.engine.hosts import Hosts
@@ -28,9 +29,9 @@ from runbook.errors import ServiceError
 from runbook.services.docker.client import UNKNOWN_POLICY, ContainerRecord, DaemonState, daemon_states, logs_frame
 from runbook.services.docker.workload import AWAITED, FORGET, Awaited, RunningContainer
 from runbook.services.marathon.apps.next_start import MissingImage, find_missing_images
-from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.normal_form import docker_of
+from runbook.services.marathon.questions import defined_apps, listed_tasks
 from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site
 from runbook.steps.containers import TASK_PREFIX
@@ -65,8 +66,8 @@ class MarathonTasks:
         if not site.having("marathon"):
             return cls()
         try:
-            with Marathon.of(site) as marathon:
-                apps, tasks = marathon.apps(), marathon.tasks()
+            with Cluster(site) as cluster:
+                apps, tasks = defined_apps(cluster), listed_tasks(cluster)
         except ServiceError as error:
             return cls(problem=error.message)
         names, addresses = host_names(site), {host.name: host.address for host in site.hosts}

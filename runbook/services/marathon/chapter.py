@@ -45,6 +45,7 @@ from runbook.services.marathon.questions import (
     defined_apps,
     deployed_app,
     leader_info,
+    listed_tasks,
     marathon_framework,
     stored_state,
 )
@@ -496,8 +497,9 @@ class MarathonChapter(ChapterWithApps):
         registrations = slave_registrations(Cluster(self.site))
         if registrations.problem is not None:
             return CheckOutcome.of_error(registrations.problem)
-        with Marathon.of(self.site) as marathon:
-            return HostLosses.of(self.site, registrations, marathon.apps(), marathon.tasks(), silent).outcome()
+        with Cluster(self.site) as cluster:
+            apps, tasks = defined_apps(cluster), listed_tasks(cluster)
+        return HostLosses.of(self.site, registrations, apps, tasks, silent).outcome()
 
     def _record_skipped_drill(self, name: str, reason: str, *, routine: bool = False) -> ApplyResult:
         return skipped(self.mode, DeployedApp.service, f"crash of {app_id(name)}", reason, routine=routine)

@@ -10,10 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from runbook.cluster.cluster import Cluster
 from runbook.errors import SecretError, ServiceError
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.model import MarathonApp
-from runbook.services.mesos.client import masters_of
+from runbook.services.mesos.questions import leader_state
 from runbook.site import Site
 
 
@@ -30,8 +31,7 @@ def health_in_mesos(site: Site) -> dict[str, bool]:
     Tasks on a disconnected slave are omitted: the master keeps their last status, which may be stale.
     """
     try:
-        with masters_of(site) as masters:
-            state = masters.cluster()
+        state = leader_state(Cluster(site))
     except (SecretError, ServiceError):
         return {}
     disconnected = {slave.id for slave in state.slaves if not slave.is_connected}

@@ -2,20 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator
 from dataclasses import replace
-from typing import Any
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 
-from runbook.cluster.cluster import Cluster, question
+from runbook.cluster.cluster import Cluster, client_question, question
 from runbook.errors import ServiceError
 from runbook.services.common.zookeeper_session import read_children, session_of
-from runbook.services.marathon.apps.capacity import ClusterCapacity
-from runbook.services.marathon.apps.rollback import rollback_command
 from runbook.services.marathon.client import TIMEOUTS, InstanceView, Marathon
-from runbook.services.marathon.definitions import App, app_of
+from runbook.services.marathon.definitions import app_of
 from runbook.services.marathon.instances.checks import (
     Instances,
     MarathonFramework,
@@ -29,9 +26,6 @@ from runbook.services.marathon.instances.checks import (
 from runbook.services.mesos.questions import leader_state
 from runbook.site import Site
 from runbook.site.app_chapters import is_demonstration, own_apps
-
-_ROLLBACKS = 5
-"""Each takes several requests."""
 
 
 @question
@@ -132,77 +126,6 @@ def _read_znode_sizes(zookeeper: KazooClient, path: str, below: str = "") -> Ite
             yield from _read_znode_sizes(zookeeper, path, f"{name}/")
 
 
-@question
-def leader_info(cluster: Cluster) -> Mapping[str, Any]:
-    """Return the leader's `/v2/info`. Raises ServiceError."""
-    with answering_client(cluster) as marathon:
-        return marathon.info()
-
-
-@question
-def defined_apps(cluster: Cluster) -> list[App]:
-    """Return all apps, without their tasks. Raises ServiceError."""
-    with answering_client(cluster) as marathon:
-        return marathon.apps()
-
-
-@question
-def deployed_app(cluster: Cluster, name: str) -> App:
-    """Return an app with its tasks. Raises NotFound, and other ServiceErrors."""
-    with answering_client(cluster) as marathon:
-        return marathon.app(name)
-
-
-@question
-def app_if_deployed(cluster: Cluster, name: str) -> App | None:
-    """Return an app with its tasks; None if Marathon has none of that name. Raises ServiceError."""
-    with answering_client(cluster) as marathon:
-        return marathon.find(name)
-
-
-@question
-def listed_apps(cluster: Cluster) -> list[App]:
-    """Return all apps with their counts, tasks and last failures. Raises ServiceError."""
-    with answering_client(cluster) as marathon:
-        return marathon.apps_with_tasks()
-
-
-@question
-def definition_at(cluster: Cluster, name: str, version: str) -> App | None:
-    """Return an app's definition of that version, if Marathon still has it. Raises ServiceError."""
-    with answering_client(cluster) as marathon:
-        return marathon.definition_at(name, version)
-
-
-@question
-def running_deployments(cluster: Cluster) -> Sequence[Mapping[str, Any]]:
-    """Return the deployments that are running. Raises ServiceError."""
-    with answering_client(cluster) as marathon:
-        return marathon.deployments()
-
-
-@question
-def launch_queue(cluster: Cluster) -> Sequence[Mapping[str, Any]]:
-    """Return the apps whose tasks wait to be launched. Raises ServiceError."""
-    with answering_client(cluster) as marathon:
-        return marathon.queue()
-
-
-@question
-def rollback_commands(cluster: Cluster) -> dict[str, str]:
-    """Return the command that rolls back each of the first deployments, by id; empty if it might harm data."""
-    with answering_client(cluster) as marathon:
-        return {item["id"]: rollback_command(marathon, item) for item in running_deployments(cluster)[:_ROLLBACKS]}
-
-
-@question
-def capacity(cluster: Cluster) -> ClusterCapacity:
-    """Return the slaves as Marathon sees them. Raises ServiceError."""
-    slaves = ClusterCapacity(leader_state(cluster).slaves)
-    with answering_client(cluster) as marathon:
-        return slaves.seen_by(marathon)
-
-
 def declared_instances(site: Site) -> dict[str, int]:
     """Return the least number of instances of the own apps and of MySQL, by key. No demonstration is needed."""
     needed = (key for key in own_apps(site) if not is_demonstration(key, site.apps[key]))
@@ -215,8 +138,27 @@ def declared_instances(site: Site) -> dict[str, int]:
 def answering_client(cluster: Cluster) -> Marathon:
     """Return a client. If the reading `skips_silent`, it is for the instances that have answered."""
     if not cluster.skips_silent:
-        return Marathon.of(cluster.site)
+        return _client(cluster)
     hosts = [cluster.site.host(view.name) for view in instance_views(cluster) if not view.problem]
     if not hosts:
         raise ServiceError("Marathon does not answer", "run `runbook status SITE`")
     return Marathon.of(cluster.site, hosts)
+
+
+@question
+def _client(cluster: Cluster) -> Marathon:
+    """One client for a reading: it remembers the instance that answers, so a dead one delays only one question."""
+    return Marathon.of(cluster.site)
+
+
+leader_info = client_question(answering_client, Marathon.info)
+defined_apps = client_question(answering_client, Marathon.apps)
+listed_apps = client_question(answering_client, Marathon.apps_with_tasks)
+deployed_app = client_question(answering_client, Marathon.app)
+app_if_deployed = client_question(answering_client, Marathon.find)
+definition_at = client_question(answering_client, Marathon.definition_at)
+defined_pods = client_question(answering_client, Marathon.pods)
+group_dependencies = client_question(answering_client, Marathon.group_dependencies)
+listed_tasks = client_question(answering_client, Marathon.tasks)
+running_deployments = client_question(answering_client, Marathon.deployments)
+launch_queue = client_question(answering_client, Marathon.queue)

@@ -10,11 +10,12 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
 from runbook._util.wording import plural
+from runbook.cluster.cluster import Cluster
 from runbook.errors import NotFound
 from runbook.secrets import mask, mask_data
 from runbook.services.common.typed_table import Schema, typed_table
-from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import MarathonApp, MarathonTask, seconds
+from runbook.services.marathon.questions import listed_tasks
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
 from runbook.views.cells import TIME, flag_cell, to_cells
@@ -98,11 +99,10 @@ def placed_tasks(site: Site, name: str) -> list[Task]:
 
     Raises ServiceError if Marathon does not answer.
     """
-    with Marathon.of(site) as marathon:
-        try:
-            return with_host_names(marathon.tasks(name), site)
-        except NotFound:
-            return []
+    try:
+        return with_host_names(listed_tasks(Cluster(site), name), site)
+    except NotFound:
+        return []
 
 
 def with_host_names(tasks: Iterable[Task], site: Site) -> list[Task]:

@@ -69,6 +69,13 @@ def master_metrics(cluster: Cluster, host: str) -> Mapping[str, float]:
 
 
 @question
+def flags_in_use(cluster: Cluster, host: str) -> Mapping[str, str]:
+    """Return the flags that the master on a host runs with. Raises ServiceError."""
+    with MesosMaster.of(cluster.site, cluster.site.host(host)) as master:
+        return master.flags()
+
+
+@question
 def leader_state(cluster: Cluster) -> ClusterState:
     """Return the state of the leading master. Raises ServiceError."""
     with _connect_to_leader(cluster) if cluster.skips_silent else masters_of(cluster.site) as leader:

@@ -14,9 +14,10 @@ from functools import cached_property
 from typing import Any
 
 from runbook._util.wording import first
+from runbook.cluster.cluster import Cluster
 from runbook.errors import SecretError, ServiceError
-from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.normal_form import app_id
+from runbook.services.marathon.questions import listed_tasks
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mysql.console import SqlConsole, SqlFailed
 from runbook.services.mysql.items import SqlItem
@@ -123,7 +124,6 @@ class ClientNames:
         if not self._site.having("marathon"):
             return []
         try:
-            with Marathon.of(self._site) as marathon:
-                return marathon.tasks()
+            return listed_tasks(Cluster(self._site))
         except (ServiceError, SecretError):
             return []

@@ -16,16 +16,17 @@ from typing import TypeVar
 
 import pandas as pd
 
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import Hosts
 from runbook.errors import RunbookError, ServiceError
 from runbook.services.common.host_data import host_data
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.fit import slaves_of
-from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App, hosts_of, tied_to
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.normal_form import app_id, image_of
+from runbook.services.marathon.questions import app_if_deployed, defined_apps
 from runbook.services.mesos.flags import runs_docker
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.slave.forecast import slave_states
@@ -101,9 +102,9 @@ class Prerequisites:
         except ServiceError as error:
             errors.append(error)
         try:
-            with Marathon.of(site) as marathon:
-                deployed = marathon.find(site.mysql.app)
-                apps = [app for app in marathon.apps() if app["id"] != app_id(site.mysql.app)]
+            with Cluster(site) as cluster:
+                deployed = app_if_deployed(cluster, site.mysql.app)
+                apps = [app for app in defined_apps(cluster) if app["id"] != app_id(site.mysql.app)]
                 apps += [deployed] if deployed else []
         except ServiceError as error:
             errors.append(error)

@@ -20,6 +20,7 @@ from pathlib import PurePosixPath
 import pandas as pd
 
 from runbook._util.wording import plural, size
+from runbook.cluster.cluster import Cluster
 from runbook.engine.active_checks import ActiveCheck
 from runbook.engine.changing import begin_change
 from runbook.engine.checks import CheckOutcome
@@ -45,6 +46,7 @@ from runbook.services.registry.docker_errors import NO_SUCH_IMAGE, TRANSIENT_ERR
 from runbook.services.registry.location import LAYOUT, RegistrySettings
 from runbook.services.registry.manifests import Manifest
 from runbook.services.registry.names import image_reference
+from runbook.services.registry.questions import image_digest, image_manifest, ping_registry
 from runbook.services.registry.steps import credentials
 from runbook.services.registry.trust import Trust
 from runbook.site import Site
@@ -134,8 +136,7 @@ def reached(hosts: Hosts) -> CheckOutcome:
     """
     site, address = hosts.site, hosts.site.registry_address or ""
     if any(host.name in list_silent_hosts() for host in site.having("registry")):
-        with Registry.of(site) as registry:
-            registry.ping()  # fails at once on a dead host, for which each Docker would wait
+        ping_registry(Cluster(site))  # fails at once on a dead host, for which each Docker would wait
     script = _build_client_script(site, [("pull", f"docker pull {quote(f'{address}/{MISSING_IMAGE}')}")])
     rows, failed, hints, evaluated = [], [], dict[str, None](), False
     hint: str | None
@@ -364,8 +365,7 @@ def _name_push(site: Site, tag: str) -> tuple[str, str]:
 
 def _is_pushed(site: Site, tag: str) -> bool:
     """Return whether the registry has the name under which the image `tag` is pushed. Raises ServiceError."""
-    with Registry.of(site) as registry:
-        return registry.find_digest(*_split_tag(tag)) is not None
+    return image_digest(Cluster(site), *_split_tag(tag)) is not None
 
 
 def _is_pushed_if_known(site: Site, tag: str) -> bool | None:
@@ -410,8 +410,7 @@ def _push_and_pull(hosts: Hosts, tag: str, name: str, rows: list[tuple[str, str,
     digest, pulled = commands["push"].digest, commands["pull"].digest
     if not digest or digest != pulled:
         raise _RoundTripFailed(f"pushed {digest}, pulled {pulled}", "check whether two registries share this address")
-    with Registry.of(site) as registry:
-        manifest = registry.manifest(repository, version)
+    manifest = image_manifest(Cluster(site), repository, version)
     if manifest.digest != digest:
         text = f"pushed {digest}, the registry has {manifest.digest}"
         raise _RoundTripFailed(text, "another client has pushed meanwhile: repeat this command")
@@ -446,11 +445,10 @@ def name_conflict(here: Hosts, tag: str, name: str, repository: str, version: st
     ((host, (image, named_image)),) = here.examine_checked(image_ids).items()
     if image and named_image and image != named_image:
         return f"{host}: {name} and {tag} are different images"
-    with Registry.of(here.site) as registry:
-        try:
-            stored = registry.manifest(repository, version)
-        except NotFound:
-            return ""
+    try:
+        stored = image_manifest(Cluster(here.site), repository, version)
+    except NotFound:
+        return ""
     config_digest = stored.config.digest if stored.config else ""
     if image and image not in (stored.digest, config_digest):
         return f"{repository}:{version} in the registry differs from {tag} on {host}"

@@ -1,8 +1,8 @@
-"""The query that `status` and the diagnosis rules send to the registry, once per reading of the cluster."""
+"""The questions to the registry. A reading of the cluster asks each once."""
 
 from __future__ import annotations
 
-from runbook.cluster.cluster import Cluster, question
+from runbook.cluster.cluster import Cluster, client_question, question
 from runbook.errors import ServiceError
 from runbook.services.common.http.client import Timeouts
 from runbook.services.registry.client import Registry
@@ -22,3 +22,12 @@ def is_read_only(cluster: Cluster) -> bool:
         raise
     cluster.note("registry", host, refuses_writes)
     return refuses_writes
+
+
+def _connect(cluster: Cluster) -> Registry:
+    return Registry.of(cluster.site)
+
+
+ping_registry = client_question(_connect, Registry.ping)
+image_digest = client_question(_connect, Registry.find_digest)
+image_manifest = client_question(_connect, Registry.manifest)

@@ -7,6 +7,7 @@ from collections.abc import Callable
 import pandas as pd
 
 from runbook.cluster.causes import Area
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome, CheckResult
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import NOT_SELECTED
@@ -16,8 +17,8 @@ from runbook.hosts.ssh.port_forward import forward_command, local_port
 from runbook.hosts.ssh.routes import route_note, through_ssh
 from runbook.run.chapter import Chapter, section
 from runbook.services.common.sections import selected_for
-from runbook.services.registry import Registry
 from runbook.services.registry.container import ContainerReport, inspect
+from runbook.services.registry.questions import ping_registry
 from runbook.services.registry_web import checks, steps
 from runbook.services.registry_web.client import web_ui
 from runbook.site import Site
@@ -196,8 +197,7 @@ def choice(site: Site) -> Table:
 def _detect_api_version(site: Site) -> tuple[str, str]:
     """Return the API version of the registry (`1`, `2`, or empty if unknown), and an explanation."""
     try:
-        with Registry.of(site) as registry:
-            registry.ping()
+        ping_registry(Cluster(site))
     except RegistryTooOld as error:
         return "1", error.message
     except RunbookError as error:

@@ -16,6 +16,7 @@ from typing import Any
 import pandas as pd
 
 from runbook._util.wording import size
+from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition, require
 from runbook.engine.diff import ABSENT, before_after
@@ -47,6 +48,7 @@ from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import STATE, App, without_fields
 from runbook.services.marathon.model import MarathonApp
+from runbook.services.marathon.questions import app_if_deployed, defined_pods
 from runbook.services.mysql.host import overlap
 from runbook.store import Backup, BackupWriter
 from runbook.store.directory import StoreDirectory
@@ -249,8 +251,8 @@ class DataPart(RestorablePart):
         """Return the new definition of each suspended app in Marathon that lacks its stand-ins."""
         if not stand_ins:
             return {}
-        with Marathon.of(self.site) as marathon:
-            apps = [app for name in sorted({item.app for item in stand_ins}) if (app := marathon.find(name))]
+        with Cluster(self.site) as cluster:
+            apps = [app for name in sorted({item.app for item in stand_ins}) if (app := app_if_deployed(cluster, name))]
         suspended = [without_fields(app, STATE) for app in apps if not app["instances"]]
         return {app["id"]: new for app in suspended if (new := with_stand_ins(self.site, app, stand_ins)) != app}
 
@@ -459,9 +461,9 @@ class DataPart(RestorablePart):
         directory, names = target.directory, sorted(target.apps)
 
         def evaluate() -> CheckOutcome:
-            with Marathon.of(self.site) as marathon:
-                apps = [app for name in names if (app := marathon.find(name))]
-                pods = [pod for pod in marathon.pods() if pod["id"] in names] if len(apps) < len(names) else []
+            with Cluster(self.site) as cluster:
+                apps = [app for name in names if (app := app_if_deployed(cluster, name))]
+                pods = [pod for pod in defined_pods(cluster) if pod["id"] in names] if len(apps) < len(names) else []
             active = [app.id for app in map(MarathonApp.of, apps) if app.instances or app.may_run]
             active += [pod["id"] for pod in pods if (pod.get("scaling") or {}).get("instances", 1)]
             if active:

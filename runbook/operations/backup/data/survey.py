@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
 
+from runbook.cluster.cluster import Cluster
 from runbook.engine.hosts import Hosts
 from runbook.errors import HostTimeout, HostUnreachable
 from runbook.hosts.facts.files import DirectoryEntries, text_of
@@ -25,9 +26,9 @@ from runbook.operations.backup.data.volumes import (
 from runbook.operations.backup.exclusions import advise_excluding, is_excluded
 from runbook.operations.backup.mounts import LiveMount, find_containers, list_mounts
 from runbook.services.common.host_data import ANONYMOUS_NAME, DataVolume, Storage, data_volumes
-from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App, tied_to
 from runbook.services.marathon.model import MarathonApp
+from runbook.services.marathon.questions import defined_pods, listed_apps
 from runbook.services.mesos.host_names import host_names
 from runbook.site.mysql_definition import DATA
 
@@ -58,8 +59,8 @@ class DataSurvey:
         self.incomplete: set[str] = set()
         self.excluded: set[str] = set()
         self._excluded_places: dict[str, set[str]] = defaultdict(set)  # by app, all names of its excluded mounts
-        with Marathon.of(self._site) as marathon:
-            apps = {app["id"]: app for app in (*marathon.apps_with_tasks(), *marathon.pods())}
+        with Cluster(self._site) as cluster:
+            apps = {app["id"]: app for app in (*listed_apps(cluster), *defined_pods(cluster))}
         self._apps = set(apps)
         self.running = {name for name, app in apps.items() if "containers" in app or MarathonApp.of(app).may_run}
         for name, app in sorted(apps.items()):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from runbook.cluster.cluster import Cluster
 from runbook.errors import ServiceError
 from runbook.services.marathon.apps.capacity import ClusterCapacity
-from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.apps.questions import capacity
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.questions import leader_state
 from runbook.site import Site
@@ -13,11 +13,9 @@ from runbook.site import Site
 
 def slaves_of(site: Site) -> ClusterCapacity:
     """Ask Mesos, and Marathon if its role matters, and return the slaves. Raises ServiceError if Mesos is silent."""
-    capacity = ClusterCapacity(leader_state(Cluster(site)).slaves)
     if not site.having("marathon"):
-        return capacity
-    with Marathon.of(site) as marathon:
-        return capacity.seen_by(marathon)
+        return ClusterCapacity(leader_state(Cluster(site)).slaves)
+    return capacity(Cluster(site))
 
 
 def registered_hostname(site: Site, host: str) -> str:

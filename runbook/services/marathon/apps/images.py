@@ -10,13 +10,14 @@ from collections.abc import Collection
 from dataclasses import replace
 from functools import partial
 
+from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change
 from runbook.errors import ServiceError, StepFailed
 from runbook.services.common.host_data import host_data
 from runbook.services.marathon.apps.data import RESTART_STATEFUL
-from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.normal_form import image_of
+from runbook.services.marathon.questions import defined_apps, defined_pods
 from runbook.services.versions import images
 from runbook.site import Site
 from runbook.site.values import with_tag
@@ -49,8 +50,8 @@ def guard_replacement(site: Site, change: Change, tags: Collection[str]) -> Chan
         return change
     replacement = f"another image gets the tag {', '.join(sorted(tags))}"
     try:
-        with Marathon.of(site) as marathon:
-            definitions = [*marathon.apps(), *marathon.pods()]
+        with Cluster(site) as cluster:
+            definitions = [*defined_apps(cluster), *defined_pods(cluster)]
     except ServiceError:
         return change.with_gate(
             RESTART_STATEFUL, f"{replacement}; Marathon could not list the apps with data that run it"

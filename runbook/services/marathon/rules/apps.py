@@ -10,6 +10,7 @@ from pathlib import PurePosixPath
 
 from runbook._util.wording import duration, first, plural
 from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule
+from runbook.cluster.cluster import question
 from runbook.errors import RunbookError
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.containers import InspectedContainer
@@ -21,16 +22,17 @@ from runbook.services.common.rules.docker_restart import with_restart
 from runbook.services.marathon import task_failures
 from runbook.services.marathon.apps import diagnose, waiting
 from runbook.services.marathon.apps.completeness import app_state, is_rolled_out, task_counts
+from runbook.services.marathon.apps.questions import capacity
+from runbook.services.marathon.apps.rollback import rollback_command
 from runbook.services.marathon.model import MarathonApp, seconds
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.questions import (
-    capacity,
+    answering_client,
     declared_instances,
     definition_at,
     instance_views,
     launch_queue,
     listed_apps,
-    rollback_commands,
     running_deployments,
 )
 from runbook.services.mesos.flags import SLAVE, directories
@@ -75,6 +77,8 @@ ENDLESS = KnownCause(
     kind=Kind.SYMPTOM,
     severity=Severity.WARNING,
 )
+_ROLLBACKS = 5
+"""Each takes several requests."""
 _ROLLBACK = (
     "The command rolls the deployment back instead: its apps return to their earlier state, a new one is removed"
 )
@@ -264,6 +268,13 @@ def _attribute_to_app(cluster: ExaminedCluster, app: MarathonApp, finding: Findi
     if command := rollback_commands(cluster).get(app.deployments[0]):
         return replace(finding, hint=f"{finding.hint}. {_ROLLBACK}", command=command)
     return finding
+
+
+@question
+def rollback_commands(cluster: ExaminedCluster) -> dict[str, str]:
+    """Return the command that rolls back each of the first deployments, by id; empty if it might harm data."""
+    with answering_client(cluster) as marathon:
+        return {item["id"]: rollback_command(marathon, item) for item in running_deployments(cluster)[:_ROLLBACKS]}
 
 
 def _merge_by_cause(findings: Iterable[Finding]) -> Iterator[Finding]:

@@ -15,12 +15,11 @@ from runbook.errors import ServiceError, StepFailed
 from runbook.hosts.presence import Presence
 from runbook.services.common.deployments import before_interruption
 from runbook.services.common.links import check_routes
-from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.configuration import HostSettings, settings_in_place
 from runbook.services.mesos.ensemble import MasterEnsemble
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.master.checks import catching_up
-from runbook.services.mesos.questions import master_ensemble
+from runbook.services.mesos.questions import flags_in_use, master_ensemble
 from runbook.site import Site
 from runbook.site.as_found import found_flags
 from runbook.steps.services import interrupts, starts
@@ -132,8 +131,7 @@ def require_quorum_of_read_only(site: Site) -> None:
     """Raise StepFailed unless each read-only master runs with the quorum of the site: all masters need the same."""
     for host in (host for host in site.having("mesos_master") if host.read_only):
         try:
-            with MesosMaster.of(site, host) as master:
-                quorum = master.flags().get("quorum")
+            quorum = flags_in_use(Cluster(site), host.name).get("quorum")
         except ServiceError as error:
             quorum = f"unknown ({error.message})"
         if quorum != str(site.quorum):

@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import json
-from contextlib import nullcontext
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
@@ -28,8 +26,7 @@ def states(monkeypatch: pytest.MonkeyPatch):
     """Returns the states of the recorded app in all three listings, given the function for the master's state."""
 
     def read(state, **fields) -> set[str]:
-        masters = SimpleNamespace(cluster=lambda: ClusterState.of(state()))
-        monkeypatch.setattr(command_health, "masters_of", lambda site: nullcontext(masters))
+        monkeypatch.setattr(command_health.leader_state, "ask", lambda _: ClusterState.of(state()))
         with marathon_site() as (site, fake), Marathon.of(site) as marathon:
             fake.apps["/worker"] = recorded("app-after-election.json")["app"] | fields
             return {app_state(app) for app in (marathon.app("/worker"), *marathon.apps(), *marathon.apps_with_tasks())}

@@ -29,6 +29,7 @@ from runbook.services.common.machines import MachineReport
 from runbook.services.common.rules import starting
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.marathon import questions as marathon
+from runbook.services.marathon.apps import questions as app_questions
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.drill_kills import KILLS, RESTARTED
 from runbook.services.marathon.apps.stranded import STRANDED
@@ -92,8 +93,8 @@ def model(
         marathon.listed_apps: list(apps),
         marathon.launch_queue: [],
         marathon.running_deployments: [],
-        marathon.rollback_commands: {},
-        marathon.capacity: leader if isinstance(leader, Exception) else ClusterCapacity(leader.slaves),
+        app_rules.rollback_commands: {},
+        app_questions.capacity: leader if isinstance(leader, Exception) else ClusterCapacity(leader.slaves),
     }
     derived = (slaves.registrations, containers.tasks_by_host)
     cluster = ModelCluster(
@@ -525,7 +526,7 @@ def test_a_missing_slave_explains_the_app_that_is_tied_to_it() -> None:
 @pytest.mark.parametrize("command", ["curl -X DELETE http://node1:8080/v2/deployments/d1", ""])
 def test_a_rollback_is_offered_only_if_it_is_safe_and_with_its_harm(command: str) -> None:
     app = in_11(HELLO | {"mem": 4000}, deployments=[{"id": "d1"}])
-    (finding,) = model(three(), [app], queue() | {marathon.rollback_commands: {"d1": command}}).found(
+    (finding,) = model(three(), [app], queue() | {app_rules.rollback_commands: {"d1": command}}).found(
         app_rules.placement
     )
     assert finding.command == (command or "runbook board SITE")
