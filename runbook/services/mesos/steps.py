@@ -37,8 +37,6 @@ from runbook.steps import Service
 from runbook.steps.services import Guard
 from runbook.steps.units import PackagedUnit
 
-"""The role of the hosts that run each program."""
-
 
 def install(site: Site, order: UpgradeOrder | None = None) -> tuple[FactStep, ...]:
     """Return the steps that block the start of both services and install the package (2.1).

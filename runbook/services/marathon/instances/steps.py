@@ -68,7 +68,6 @@ _VARIABLES_ONLY = (1, 5)
 """The first version whose package does not read `CONF`."""
 _COMMAND_VARIABLES = (1, 3, 7)
 """The first version whose start script passes the flags on in variables."""
-"""The name of Marathon's process, and one of its arguments."""
 _DIGESTS = {"master": "mesos.zk_digest", "zk": "marathon.zk_digest"}
 """The parameter with the credentials in the URL of each flag."""
 CREDENTIALS = ("http_credentials", "MESOSPHERE_HTTP_CREDENTIALS")
