@@ -744,4 +744,4 @@ def test_a_plan_foresees_that_marathon_restarts_for_the_new_library(
         .facts()
     )
     service = replace(marathon.service(described, described.hosts[0]), awaits_mesos=bool(restarted))
-    assert ("configuration" in service.compare(running, frozenset())) == bool(restarted)
+    assert ("configuration" in service.compare_on(running, frozenset())) == bool(restarted)

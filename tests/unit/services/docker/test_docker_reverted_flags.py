@@ -25,6 +25,6 @@ def test_deleted_lines_of_docker_and_of_the_slave_are_both_reverted(monkeypatch)
     host.write(host_note.fact().path, json.dumps({"format": 1, **asdict(HostUndo(replaced=replaced))}))
     on_models(monkeypatch, lambda name: host)
     with ModelCluster(site) as cluster:
-        reverted = DockerHosts.included(cluster.hosts).site_with_reverted()
+        reverted = DockerHosts.included(cluster.hosts)._revert_deleted_settings()
     assert reverted.declared(site.hosts[0], "mesos_slave") == {"gc_delay": None}
     assert reverted.declared(site.hosts[0], "docker") == {"debug": None}
