@@ -6,7 +6,7 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
-from itertools import zip_longest
+from itertools import accumulate, zip_longest
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -46,6 +46,8 @@ COUNTS = ("changed", "failed", "checks", "drift")
 HEADINGS = ("record", "mode", "outcome", "ran", *COUNTS, "operator")
 GAP = "  "
 """Between two columns."""
+WRAPPED = 12
+"""The width of a column of the list, if the terminal is too narrow for its values."""
 
 
 def _warn_if_missing(ctx: click.Context, parameter: click.Parameter, outputs: Path) -> Path:
@@ -177,12 +179,24 @@ def _print_list(rows: Sequence[RecordRow]) -> None:
         if is_plain and (lines := _align_columns([row[:count] for row in (HEADINGS, *cells)], console.width)):
             console.print(Text(lines[0], "table.header"))
             click.echo("".join(f"{line}\n" for line in lines[1:]), nl=False)
-            if count < len(HEADINGS):
-                click.echo(f"no room for: {', '.join(HEADINGS[count:])}; a pipe or --json has them")
+            _name_missing_columns(count)
             return
-    longest = max((len(row.record) for row in rows), default=0)
-    first = Column(HEADINGS[0], min_width=longest)  # never shortened, however narrow the terminal
-    console.print(_build_table((first, *HEADINGS[1:]), cells))
+    # Rich cuts off what exceeds the terminal, also in the middle of a number. So each column gets a fixed width.
+    widths = [max(map(cell_len, column)) for column in zip_longest(HEADINGS, *cells, fillvalue="")]
+    if sum(widths) + len(GAP) * (len(widths) - 1) > console.width:
+        widths[1:] = (min(width, WRAPPED) for width in widths[1:])
+    ends = accumulate(width + len(GAP) for width in widths)
+    count = max(sum(end - len(GAP) <= console.width for end in ends), 1)
+    columns = [
+        Column(heading, width=width, overflow="fold") for heading, width in zip(HEADINGS[:count], widths, strict=False)
+    ]
+    console.print(_build_table(columns, (row[:count] for row in cells)))
+    _name_missing_columns(count)
+
+
+def _name_missing_columns(shown: int) -> None:
+    if shown < len(HEADINGS):
+        click.echo(f"no room for: {', '.join(HEADINGS[shown:])}; a pipe or --json has them")
 
 
 def _align_columns(rows: Sequence[Sequence[str]], width: int) -> list[str] | None:

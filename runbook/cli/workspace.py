@@ -10,6 +10,7 @@ from pathlib import Path
 
 import click
 
+from runbook import __version__
 from runbook.cli.common import (
     DIRECTORY,
     FILE,
@@ -137,7 +138,7 @@ def init(
         layout.require_existing(directory)
         for note in layout.upgrade(directory):
             click.echo(note)
-        click.echo(f"{directory}: the notebooks are up to date")
+        click.echo(f"{directory}: the notebooks are those of runbook {__version__}")
         return
 
     layout.require_new(directory)

@@ -81,7 +81,7 @@ def upgrade_entry(entry: Entry, number: int, operation: str | None) -> Iterator[
     if number <= 7:
         entry = _add_offered_chapters(entry)
     yield _add_later_fields(entry)
-    if number <= 4:
+    if number <= 4 and entry["event"] in ("note", "step"):
         yield from _parse_choice(entry, operation)
 
 

@@ -86,10 +86,10 @@ def test_a_small_file_with_too_many_values_is_refused() -> None:
     assert "more than 2,000,000 values" in run("export compose a.json --to new")
 
 
-@pytest.mark.parametrize("value", ["1,", "- 1\n", "-\n", "a: 1\n"])
-def test_a_yaml_file_with_too_many_values_is_refused(value: str) -> None:
+@pytest.mark.parametrize(("start", "value"), [("[", "1,"), ("", "- 1\n"), ("", "-\n"), ("", "a: 1\n")])
+def test_a_yaml_file_with_too_many_values_is_refused(start: str, value: str) -> None:
     with pytest.raises(ParameterError, match="more than 500,000 values"):
-        Site.parse(value * (limits.MOST_YAML_VALUES + 1), Path("x.yml"))
+        Site.parse(start + value * (limits.MOST_YAML_VALUES + 1), Path("x.yml"))
 
 
 @pytest.mark.parametrize("character", "\x1b\u202e\u2028\u2067")

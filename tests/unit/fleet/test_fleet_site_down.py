@@ -198,6 +198,9 @@ def test_a_stored_run_opens_and_resumes(operator, tmp_path, monkeypatch, fixture
     run = FleetRun.find("last", "records")
     assert (run.faults(), run.history().format) == ([], number)
     operator.scheduler.workers["tls://w:1"]["station"] = run.history().states["a"].station
+    # The stored notebook has `yes`, which is refused today, and a run cannot resume with a changed one.
+    assert "rename `yes` to `approve_all`" in operator.run(f"apply --resume {run.directory} --skip c", 2).output
+    monkeypatch.setattr("runbook.run.notebooks.Notebook.prepare", lambda notebook, *_: notebook._load_node())
     assert operator.run(f"apply --resume {run.directory} --skip c", 4).sent == "ab"
     assert operator.run(operator.offered("to catch up c"), 0).sent == "c"
     assert (run.faults(), run.history().format) == ([], 3)

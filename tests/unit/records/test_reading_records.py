@@ -92,6 +92,19 @@ def test_narrow_list_leaves_out_whole_columns(
     assert remark.startswith("no room for: failed, checks")
 
 
+def test_a_list_that_must_be_wrapped_cuts_no_number(
+    capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(reading, "table_console", lambda: SafeConsole(width=74, color_system=None))
+    row = RecordRow(
+        record="20270105T192925Z-lab-07fcb9", mode="plan", outcome="would change", chapters=tuple(map(str, range(30)))
+    )
+    reading._print_list([replace(row, changed=15, checks=34)])
+    *table, remark = capsys.readouterr().out.splitlines()
+    assert [word for word in " ".join(table).split() if word.isdecimal()] == ["15"]
+    assert remark.startswith("no room for: failed, checks")
+
+
 @pytest.mark.parametrize("width", [30, 90, 91, 92, 93, 200])
 @pytest.mark.parametrize("operator", ["ann@desk", "操作员@desk", "[bold]\x1b[2J", "two\nlines", "a\tb"])
 def test_list_is_the_table_that_rich_draws(

@@ -313,7 +313,7 @@ def test_a_reading_runs_no_wrapper_and_no_file_of_variables(tmp_path: Path) -> N
     variables.write_text(f"X=$(touch {ran})\nMARATHON_ZK=zk://a/m\n")
     environment.write_text(f"MARATHON_HOSTNAME=a>{ran}\nON_STOP=nice touch {ran}\n")
     files = {"defaults": (str(environment), str(variables)), "environment_files": (str(environment),)}
-    source = replace(marathon.flag_source(SITE), names="", directory="", **files)
+    source = replace(marathon.flag_source(SITE), directory="", **files)
     flags = Flags.read(source, shell_with_unit(tmp_path, f"FragmentPath={unit}").facts())
     assert (flags.value("zk"), flags.value("hostname")) == ("zk://a/m", f"a>{ran}")
     assert not ran.exists()

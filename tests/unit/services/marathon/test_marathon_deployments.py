@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-import pandas as pd
 import pytest
 
 from runbook import events
@@ -33,6 +32,7 @@ from runbook.services.marathon.client import AppChange, Marathon
 from runbook.site import ApprovalParameters, Site
 from runbook.views.findings import Findings
 from tests.support.doubles.marathon import FakeMarathon, marathon_site, site_of
+from tests.support.samples.capacity import capacity_of
 from tests.support.samples.marathon_answers import VERSION, in_11, task
 
 Json = dict[str, Any]
@@ -452,9 +452,10 @@ def test_a_task_that_was_lost_with_its_host_is_no_instance(lost: Json) -> None:
 
 def test_a_failed_deployment_is_explained_by_marathon_and_mesos() -> None:
     moment = {"deployments": [deployment()], "app": in_11(PAIR), "queue": waiting(2)}
-    columns = {"id": "S", "active": True, "attributes": "", "ports": "[1-9]", "ports_free": "[1-9]"}
-    amounts = {"cpus": 2.0, "cpus_free": 0.2, "mem": 1024.0, "mem_free": 1000.0, "disk": 1.0, "disk_free": 1.0}
-    full = pd.DataFrame([{"host": "node1", **columns, **amounts}])
+    resources = {"cpus": 2.0, "mem": 1024.0, "disk": 1.0, "ports": "[1-9]"}
+    names = {"id": "S", "hostname": "node1", "pid": "slave(1)@192.0.2.1:5051"}
+    slave = names | {"active": True, "resources": resources, "used_resources": {"cpus": 1.8, "mem": 24.0}}
+    full = capacity_of({"slaves": [slave]})
     with pytest.raises(DeploymentFailed) as failed:
         followed(moment, deadline=0, slaves=lambda: full)
     message = str(failed.value)
@@ -465,7 +466,7 @@ def test_a_failed_deployment_is_explained_by_marathon_and_mesos() -> None:
 
 
 def test_findings_of_marathon_are_shown_although_mesos_does_not_answer() -> None:
-    def fail() -> pd.DataFrame:
+    def fail() -> None:
         raise NoLeader("no master leads")
 
     failure = {"timestamp": LATER, "state": "TASK_FAILED", "message": "Command exited with status 3"}

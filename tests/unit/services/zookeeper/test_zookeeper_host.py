@@ -222,7 +222,7 @@ def test_a_pid_file_must_name_the_member_alone(host: LocalHost, tmp_path: Path, 
 
 def test_the_unit_has_the_user_of_the_member() -> None:
     step = MemberUnit(site())
-    content = change_of(step, running_member(user="zk")).payload.shell
+    content = change_of(step, running_member(user="zk")).payload.content.decode()
     assert "\nUser=zk\n" in content
     host = running_member(user="zk", unit="zookeeper").write(UNIT_FILE, content)
     assert host.write(f"{WANTS}/zookeeper.service", content).plan(step) is None
