@@ -15,6 +15,7 @@ from runbook.engine.gates.approval import Approval
 from runbook.engine.gates.request import GateAnswer
 from runbook.engine.hosts import Hosts, Output
 from runbook.engine.modes import Mode
+from runbook.engine.typed_events import decode
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachable, LockHeld
 from runbook.hosts.facts import Unknown
 from runbook.operations.drills import FailoverDrill, chapter
@@ -73,7 +74,8 @@ def test_refused_drill_is_skipped_and_its_gate_is_the_one_of_the_plan(journal: J
 def test_the_plan_of_a_drill_fails_on_a_cluster_that_is_not_healthy(journal: Journal, monkeypatch) -> None:
     monkeypatch.setattr(chapter, "_check_health", lambda site: CheckOutcome(False, "no master leads"))
     drill(Mode.PLAN).run()
-    assert outcomes.of_section([event for event in journal if event["event"] == "check"], Mode.PLAN) == "failed"
+    checks = [decode(event) for event in journal if event["event"] == "check"]
+    assert outcomes.of_section(checks, Mode.PLAN) == "failed"
 
 
 @pytest.mark.parametrize(
