@@ -83,7 +83,7 @@ def test_a_rerun_restarts_no_further_docker_while_a_container_is_not_back(
         with pytest.raises(GateRefused, match=rf"(?s)bystander.*data in .*{DATA}"):
             restart(yes=False)
         with monkeypatch.context() as impatient:
-            impatient.setattr(steps, "PATIENCE", 15.0)
+            impatient.setattr(DockerDaemon, "patience", 15.0)
             for _run in range(2):
                 with pytest.raises(CheckFailed, match=r"bystander \(\S+\) did not come back"):
                     restart(yes=True)

@@ -8,7 +8,7 @@ import struct
 import threading
 import uuid
 from collections.abc import Iterator
-from contextlib import closing, nullcontext
+from contextlib import closing
 from itertools import islice
 from pathlib import Path
 from types import SimpleNamespace
@@ -415,9 +415,9 @@ def test_a_backup_without_the_state_says_so_and_deletes_none(
 
 @pytest.mark.long(part="variants")
 def test_a_deployment_without_apps_counts(part: MarathonZnodes, monkeypatch: pytest.MonkeyPatch) -> None:
-    marathon = SimpleNamespace(deployments=lambda: [{"id": "d1", "affectedApps": [], "affectedPods": ["/pod"]}])
+    deployments = [{"id": "d1", "affectedApps": [], "affectedPods": ["/pod"]}]
     monkeypatch.setattr(znodes, "listening", lambda *_: Presence.PRESENT)
-    monkeypatch.setattr(znodes.Marathon, "of", lambda site: nullcontext(marathon))
+    monkeypatch.setattr(znodes, "running_deployments", lambda cluster: deployments)
     outcome = part._check_no_deployment()
     assert (outcome.holds, outcome.text) == (False, "Marathon is deploying d1")
 
