@@ -24,7 +24,7 @@ pytestmark = [
 CHAPTER = '''
 """A chapter whose steps wait until the test lets them go on."""
 
-from runbook import chapter
+from runbook.run import chapter
 from runbook.run.chapter import section
 from runbook.engine.checks import CheckOutcome
 from runbook.hosts.ssh import state_directory
