@@ -32,6 +32,7 @@ def explain(error: yaml.MarkedYAMLError, text: str, path: Path) -> ParameterErro
     """Return the error for a text that libyaml has refused."""
     mark = error.problem_mark
     line, rest = (mark.line + 1, text[mark.index :]) if mark else (1, "")
+    line = min(line, text.count("\n") + 1)  # libyaml ends a last line that has no line end
     if "nesting depth" in (error.problem or ""):  # libyaml reads ahead, and may reach its own limit first
         return too_deep(path, line)
     if error.context_mark and error.context == "while scanning a simple key":  # noticed only at the next key
