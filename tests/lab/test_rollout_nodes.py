@@ -6,6 +6,7 @@ import re
 
 import pytest
 
+from runbook.engine.typed_events import StepEvent
 from runbook.hosts.executions.execution import main_lines
 from runbook.records.planned_changes import count_changes
 from tests.support.lab.chapters import NOTEBOOKS, Rollouts
@@ -25,8 +26,9 @@ def test_a_plan_shows_what_apply_changes(rolled_out: Rollouts, chapter: int) -> 
 def test_a_plan_counts_what_apply_changes(rolled_out: Rollouts) -> None:
     planned = [step for chapter in NOTEBOOKS for step in rolled_out["plan", chapter].having("step")]
     changed = [step for chapter in NOTEBOOKS for step in rolled_out["first", chapter].having("step", status="changed")]
-    surely = count_changes(planned)["would_change"]
-    assert 0 < surely <= len(changed) <= surely + count_changes(planned)["may_change"]
+    counts = count_changes(map(StepEvent.of, planned))
+    surely = counts["would_change"]
+    assert 0 < surely <= len(changed) <= surely + counts["may_change"]
     first_listings = {(step["host"], step["step"]): step for step in reversed(planned)}
     certain = {
         key for key, step in first_listings.items() if step["status"] == "would change" and "uncertain" not in step

@@ -14,7 +14,7 @@ from runbook import errors
 from runbook.pages.board.readers import event_of
 from runbook.services.marathon.apps.diagnose import explain_app
 from runbook.services.marathon.apps.validity import require_valid
-from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.definitions import differences
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.tables import apps_table, tasks_table
@@ -22,6 +22,11 @@ from runbook.services.marathon.tables import apps_table, tasks_table
 Json = dict[str, Any]
 Serve = Callable[..., Marathon]
 REFUSALS = sorted(file.stem for file in MARATHON.directory.glob("*-[45]??.json") if "locked" not in file.stem)
+
+
+def update(client: Marathon, name: str) -> AppChange:
+    """Send an update without any field, and without first reading the app, as it was recorded."""
+    return client._parse_change(name, client._send("PUT", f"/v2/apps{name}", {}))
 
 
 @pytest.fixture
@@ -58,7 +63,7 @@ ERRORS: dict[int, type[Exception]] = {
 def test_a_refusal_raises_its_error_with_the_reasons(serve: Serve, name: str) -> None:
     exchange = MARATHON.load(name)
     with pytest.raises(ERRORS[exchange["status"]]) as refused:
-        serve(otherwise=name).scale("/web", 1)
+        update(serve(otherwise=name), "/web")
     content = exchange["body"] if isinstance(exchange["body"], dict) else {}
     details = content["details"] if isinstance(content.get("details"), list) else []
     for reason in (content.get("message") or "", *(error for detail in details for error in detail["errors"])):
@@ -102,7 +107,7 @@ def test_a_lock_names_its_deployment(serve: Serve) -> None:
 
 def test_a_lock_without_a_deployment_is_awaited(serve: Serve) -> None:
     client = serve("locked-without-deployment-409", "app-noop", path="/v2/apps/slow")
-    assert client.scale("/slow", 1).deployment == body("app-noop")["deploymentId"]
+    assert update(client, "/slow").deployment == body("app-noop")["deploymentId"]
 
 
 # Changes
@@ -119,7 +124,7 @@ def test_a_created_app_has_a_deployment_and_no_difference(serve: Serve) -> None:
     ("name", "change"),
     [
         ("app-scale", lambda client: client.scale("/web", 2)),
-        ("app-noop", lambda client: client.scale("/web", 1)),
+        ("app-noop", lambda client: update(client, "/web")),
         ("restart-through-standby-with-type", lambda client: client.restart("/web")),
         ("kill-and-scale", lambda client: client.kill_and_scale("/web", ["web.1"])),
         ("app-delete", lambda client: client.delete("/web")),
