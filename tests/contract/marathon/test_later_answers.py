@@ -78,7 +78,7 @@ def test_a_created_app_has_a_deployment_and_no_difference() -> None:
     ("name", "change"),
     [
         ("app-scale", lambda client: client.scale("/web", 2)),
-        ("app-noop", lambda client: client.scale("/web", 1)),
+        ("app-noop", lambda client: client._parse_change("/web", client._send("PUT", "/v2/apps/web", {}))),
         ("restart", lambda client: client.restart("/web")),
         ("kill-and-scale", lambda client: client.kill_and_scale("/web", ["web.1"])),
         ("app-delete", lambda client: client.delete("/web")),
