@@ -31,7 +31,7 @@ The notebooks in this directory are working copies for one record, with the para
 To change a chapter's mode, edit `mode` in its first cell of code, and run the chapter from the top.
 The record keeps each run as a notebook of its own, so you need not save. Ctrl-C in the terminal closes the record."""
 _STATUS = "from runbook.pages.start import status\n\nstatus({file!r})"
-_STATE = "from runbook import workspace\n\nworkspace.chapters()"
+_STATE = "from runbook.run import workspace\n\nworkspace.chapters()"
 
 
 def create(
