@@ -132,7 +132,7 @@ class Simulation:
             container = {"type": "DOCKER", "docker": {"image": "files"}, "volumes": [volume]}
             self.cluster.deploy({"id": "/files", "instances": 1, "container": container, **app})
         self.cluster.wait(PAUSE)
-        if setup.life:
+        if setup.life and setup.web:  # shrinking may take the app away
             self.cluster.set_life("/web", setup.life)
             self.cluster.wait(2 * setup.life)
         self._before_bad_values = copy.deepcopy(self.cluster) if setup.bad_values else None  # until an incident
