@@ -49,7 +49,7 @@ def write_help(formatter: click.HelpFormatter, notebook: Notebook) -> None:
 def _describe_parameters(notebook: Notebook, fields: dict[str, FieldInfo]) -> Iterator[tuple[str, str]]:
     """Yield each parameter with its description. The defaults are those of the notebook, which may be customised."""
     defaults = {name: value for name, value in notebook.defaults.items() if name not in NOTEBOOK_OPTIONS}
-    if "reason" not in fields and not notebook.has_own_reason:
+    if "reason" not in fields:
         defaults.pop("reason", None)  # --reason sets it
     for name in dict.fromkeys([*(name for name in fields if name in defaults), *defaults]):
         field, default = fields.get(name) or FieldInfo(annotation=type(defaults[name]), default=None), defaults[name]

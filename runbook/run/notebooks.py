@@ -81,12 +81,6 @@ class Notebook:
         return values
 
     @property
-    def has_own_reason(self) -> bool:
-        """Whether it has `reason` without `approve_all`. Such a parameter is its author's, not for `--reason`."""
-        defaults = self.defaults
-        return "reason" in defaults and "approve_all" not in defaults
-
-    @property
     def code(self) -> str:
         """The text of its code cells."""
         return "\n".join(cell.source for cell in self._load_node().cells if cell.cell_type == "code")

@@ -124,7 +124,7 @@ def _choose_notebooks(request: RolloutRequest, site: Site) -> _NotebookChoice:
         if resumed is not None and resumed.is_completed(notebook.number):
             continue
         optional: dict[str, Any] = {"active_checks": request.active_checks}
-        if request.approving.reason and not notebook.has_own_reason:
+        if request.approving.reason:
             optional["reason"] = request.approving.reason
         nb = notebook.prepare(values, optional)
         if problems := site.lacking(notebook.number, notebooks.needs(nb)):

@@ -17,7 +17,7 @@ from runbook.records import files, journal, record, viewing
 from runbook.run.cells.masking import serialize
 from runbook.run.cells.parameter_cells import with_values
 from runbook.run.kernels.engine import has_parameters
-from runbook.run.notebooks import KERNEL, Notebook, needs
+from runbook.run.notebooks import KERNEL, needs
 from runbook.run.workspace.state import StatusPanel, WorkspaceState, chapters, find_record
 from runbook.site import Site
 
@@ -59,7 +59,7 @@ def create(
             notes.append(f"{path.name} is left out: no host has the role {missing[0]}")
             continue
         values = {"site_file": str(site.file.absolute()), "mode": str(mode)}
-        if reason and not Notebook(path).has_own_reason:
+        if reason:
             values["reason"] = reason
         _prepare_notebook(notebook, values)
         _write_notebook(directory / path.relative_to(notebooks), notebook)

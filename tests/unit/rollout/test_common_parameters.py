@@ -21,7 +21,6 @@ SHIPPED = sorted((Path(__file__).parents[3] / "notebooks").glob("**/*.ipynb"))
 BEFORE_0_8 = ("yes = False", "yes=yes")
 NO_REASON = ("approve_all = False", "approve_all=approve_all")
 CURRENT = ('approve_all = False\nreason = ""', "approve_all=approve_all, reason=reason")
-OWN_REASON = ('approve_all = False\nreason = "mine"', "approve_all=approve_all, reason=reason")
 
 
 @pytest.fixture
@@ -63,7 +62,6 @@ def long(*values):
         long(CURRENT, "fleet", ["--reason", "why"], [False, "why"]),
         long(CURRENT, "engine", ["-y", "{approve_all: yes, reason: }"], [True, ""]),
         long(NO_REASON, "runbook", ["--yes", "--reason", "why"], [True, ""]),
-        long(OWN_REASON, "runbook", ["--reason", "why"], [False, "mine"]),
     ],
 )
 def test_parameters_reach_the_chapter(shop, style, entry, options, seen):
