@@ -64,11 +64,13 @@ if TYPE_CHECKING:
     from runbook.site.schema import Parameters as Parameters
     from runbook.steps import Absent as Absent
     from runbook.steps import Command as Command
+    from runbook.steps import Cron as Cron
     from runbook.steps import Directory as Directory
     from runbook.steps import File as File
     from runbook.steps import Lines as Lines
     from runbook.steps import Package as Package
     from runbook.steps import Service as Service
+    from runbook.steps import Sysctl as Sysctl
     from runbook.steps.api import ApiStep as ApiStep
     from runbook.steps.containers import Container as Container
     from runbook.views.findings import Finding as Finding
@@ -113,7 +115,7 @@ _PUBLIC = {
     "site.arguments": ("HostNames", "OperationArguments"),
     "site.own": ("OwnSection",),
     "site.schema": ("Parameters",),
-    "steps": ("Absent", "Command", "Directory", "File", "Lines", "Package", "Service"),
+    "steps": ("Absent", "Command", "Cron", "Directory", "File", "Lines", "Package", "Service", "Sysctl"),
     "steps.api": ("ApiStep",),
     "steps.containers": ("Container",),
     "views.tables": ("Table",),

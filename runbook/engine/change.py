@@ -67,6 +67,8 @@ class ChangeUndo:
     """Whether the host must keep no copy of the former files. None: if the change is `irreversible`."""
     hides_content: bool = False
     """The files that it writes are never shown, also not in the plan of their rollback."""
+    outlasts_rollback: bool = False
+    """The rollback of a later restart does not undo the change. A plan shows that."""
     keeps_former: bool = False
     """The change replaces a daemon by a new instance, and can keep the former one for a rollback."""
     is_revocable: bool = False

@@ -6,14 +6,17 @@ Steps need POSIX sh and coreutils on the host, and the tool that manages the thi
 """
 
 from runbook.steps.command import Command
+from runbook.steps.cron import Cron
 from runbook.steps.files import Absent, Directory, EditedFile, File, Lines
 from runbook.steps.packages import Package, Rpm
 from runbook.steps.services import CommandService, Service
+from runbook.steps.sysctl import Sysctl
 
 __all__ = [
     "Absent",
     "Command",
     "CommandService",
+    "Cron",
     "Directory",
     "EditedFile",
     "File",
@@ -21,4 +24,5 @@ __all__ = [
     "Package",
     "Rpm",
     "Service",
+    "Sysctl",
 ]

@@ -28,7 +28,7 @@ def limit_of_rollback(
     daemon = as_daemon(step)
     if daemon is None:
         return f"no rollback: {change.undo.irreversible}" if change.undo.irreversible and change.gates else ""
-    not_undone = [other.label for other, _ in earlier if ANYTHING in other.touches]
+    not_undone = [other.label for other, made in earlier if ANYTHING in other.touches or made.undo.outlasts_rollback]
     if change.review.uncertain or not (
         not_undone or change.undo.irreversible or any(made.undo.irreversible for _, made in earlier)
     ):

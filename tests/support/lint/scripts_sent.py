@@ -123,7 +123,7 @@ from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.install import Installation, installation
 from runbook.services.zookeeper.member_service import MemberService
 from runbook.site import Site
-from runbook.steps import Command, CommandService, Package, Rpm, Service
+from runbook.steps import Command, CommandService, Cron, Package, Rpm, Service, Sysctl
 from runbook.steps import files as steps
 from runbook.steps.container_options import ContainerMount
 from runbook.steps.container_rollback import return_of
@@ -260,6 +260,8 @@ def steps_of(site: Site) -> Iterator[FactStep]:
         yield Command("a command of its own", "[ -e /run/x ]", "touch /run/x\n")
         yield Container("other", "x:1", environment={"A": Secret("secret")}, volumes={"/opt/x": "/x"}, command=("a b",))
         yield Package("x")
+        yield from (Sysctl("vm.swappiness", 10), Sysctl("net.ipv4.tcp_rmem", "1 2 3"))
+        yield Cron("x", "@daily", "date +%F")
         yield JudgedStep(Service("y"), Service("z"))
         yield Rpm("x", "1-1", Path("x.rpm"), "0" * 64)
         yield Service("x", restart_if_newer=("/etc/x",), may_end_once=True)
@@ -287,6 +289,7 @@ CHANGES: Mapping[type[FactStep], tuple[Change, ...]] = {
     FormerFile: (Change("put back"),),
     FormerDaemon: (Change("", actions=("restart",)),),
     steps.EditedFile: WRITES,
+    Cron: WRITES,
     steps.Absent: (Change("remove"),),
     steps.Directory: (Change("create"),),
     Package: (
@@ -342,6 +345,11 @@ CHANGES: Mapping[type[FactStep], tuple[Change, ...]] = {
 
 def changes_of(step: FactStep) -> Iterator[Change]:
     """Return the changes that this step can have. Raises LookupError for a kind without an entry in CHANGES."""
+    if isinstance(step, Sysctl):  # its plan builds the script
+        host = ModelHost().write(f"/proc/sys/{step.name.replace('.', '/')}", "0\n")
+        host.write("/etc/sysctl.conf", f"{step.name} = 0\n")
+        yield from filter(None, [step.plan_on(host.facts(), frozenset())])
+        return
     for kind in type(step).__mro__:
         if kind in CHANGES:
             yield from CHANGES[kind]

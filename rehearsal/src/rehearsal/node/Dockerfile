@@ -9,7 +9,7 @@ COPY apt/ /
 RUN export DEBIAN_FRONTEND=noninteractive \
  && apt-get update -q \
  && apt-get install -y -q \
-        systemd systemd-sysv dbus openssh-server sudo rsyslog logrotate \
+        systemd systemd-sysv dbus openssh-server sudo rsyslog logrotate cron \
         dnf rpm createrepo-c \
         python3 python3-kazoo \
         default-jre-headless libzookeeper-java \
@@ -28,6 +28,8 @@ RUN ln -s dnf /usr/bin/yum \
  && useradd --uid 1000 --no-user-group --create-home --shell /bin/bash operator \
  && useradd --uid 1001 --no-user-group --create-home --shell /bin/bash deploy \
  && mkdir -p /usr/hdp/2.4.0.0-169/zookeeper/logs /var/lib/zookeeper /opt/lab-repo \
+ && ln -s /lib/systemd/system/cron.service /etc/systemd/system/crond.service \
+ && rm -f /etc/cron.d/e2scrub_all /etc/crontab \
  && sed -i '/imklog/d' /etc/rsyslog.conf \
  && systemctl mask apt-daily.timer apt-daily-upgrade.timer dpkg-db-backup.timer e2scrub_all.timer \
         e2scrub_reap.service dnf-makecache.timer systemd-logind.service \

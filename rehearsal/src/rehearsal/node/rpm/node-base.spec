@@ -7,7 +7,7 @@ BuildArch: noarch
 
 # requirements of scriptlets in packages for CentOS 7
 Provides:  /bin/sh /bin/bash /usr/bin/env /usr/bin/python3 /usr/sbin/useradd
-Provides:  bash coreutils curl grep iproute iptables logrotate nmap-ncat procps-ng rsyslog sed shadow-utils sudo
+Provides:  bash coreutils cronie curl grep iproute iptables logrotate nmap-ncat procps-ng rsyslog sed shadow-utils sudo
 Provides:  systemd systemd-units jre jre-headless java-headless = 1:17
 Provides:  rtld(GNU_HASH)
 # the shared libraries of the image, by soname and symbol version
