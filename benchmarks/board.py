@@ -34,7 +34,7 @@ from runbook.pages.board.sources import Source
 from runbook.pages.board.state import MarathonState, MesosState
 from runbook.pages.session import ActionSession
 from runbook.services.common.http.client import Answer
-from runbook.services.mesos.model import decode_state
+from runbook.services.mesos.model import ClusterState, decode_answer
 from runbook.site import Site
 
 ROUNDS = 5
@@ -63,7 +63,7 @@ def connect_to(document: Callable[[], bytes], tasks: int) -> Callable[[Site, Cal
 
     def connect(site: Site, changed: Callable[[Source[Any]], None]) -> Sources:
         def mesos(publish: Callable[[Any], None]) -> None:
-            publish(MesosState(decode_state(Answer("http://master/state", 200, {}, document()))))
+            publish(MesosState(decode_answer(Answer("http://master/state", 200, {}, document()), ClusterState)))
 
         def marathon(publish: Callable[[Any], None]) -> None:
             publish(MarathonState((), apps_of(tasks), (), ()))

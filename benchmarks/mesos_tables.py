@@ -22,7 +22,7 @@ import pandas as pd
 from benchmarks import report
 from benchmarks.report import Sheet
 from runbook.services.common.http.client import Answer
-from runbook.services.mesos.model import ClusterState, decode_state
+from runbook.services.mesos.model import ClusterState, decode_answer
 from runbook.services.mesos.tables import frameworks_table, resources_table, slaves_table
 
 RECORDED = Path(__file__).parent.parent / "tests" / "payloads" / "mesos-0.28.0" / "one-node" / "master_state.json"
@@ -71,7 +71,7 @@ def main(slaves: int, tasks: int, save: bool) -> None:
     """Measure how long it takes to turn the state of a Mesos master into tables."""
     document = big_state(slaves, tasks)
     answer = Answer("/master/state", 200, {}, document)
-    parsed, state = answer.json(), decode_state(answer)
+    parsed, state = answer.json(), decode_answer(answer, ClusterState)
     framework_tasks = parsed["frameworks"][0]["tasks"]
 
     def all_tables(state: ClusterState) -> None:
@@ -89,8 +89,8 @@ def main(slaves: int, tasks: int, save: bool) -> None:
         "frameworks_table": best(lambda: frameworks_table(state)),
         "resources_table": best(lambda: resources_table(state)),
         "all three tables": best(lambda: all_tables(state)),
-        "decoding by the client": best(lambda: decode_state(answer)),
-        "from bytes to all tables": best(lambda: all_tables(decode_state(answer))),
+        "decoding by the client": best(lambda: decode_answer(answer, ClusterState)),
+        "from bytes to all tables": best(lambda: all_tables(decode_answer(answer, ClusterState))),
     }
     reference = measured["pandas.json_normalize, slaves and tasks, untyped"]
     title = f"{slaves} slaves, {tasks} tasks, {len(document) / 1e6:.1f} MB of JSON"

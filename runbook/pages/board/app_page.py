@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
 from importlib.resources import files
-from typing import Any, cast
+from typing import Any
 
 import anywidget
 import ipywidgets
@@ -18,7 +17,6 @@ from runbook.errors import RunbookError
 from runbook.pages.board import markup, readers, rows
 from runbook.pages.board.actions import KillTask, Restart, Scale
 from runbook.pages.board.labels import Labels
-from runbook.pages.board.output import ReadOutput, Stream
 from runbook.pages.board.sources import Publish, Source
 from runbook.pages.board.state import MesosState
 from runbook.pages.board.table import DataTable, Row
@@ -26,24 +24,21 @@ from runbook.pages.markup import badge, definitions, mono, quiet
 from runbook.pages.markup import error as error_message
 from runbook.pages.widgets import button, row, set_visible
 from runbook.secrets import MASK, mask_data
-from runbook.secrets.logs import list_secrets
 from runbook.services.marathon.apps.capacity import AppPlacement, ClusterCapacity
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import field_values
-from runbook.services.marathon.model import DEFINITION
+from runbook.services.marathon.task_history import KnownTask, merge_tasks
+from runbook.services.mesos.model import ClusterState
 from runbook.site import Site
 from runbook.steps.api import ApiStep
 
 MOST_INSTANCES = 100_000
 """The highest number of instances that the page accepts."""
+MOST_ENDED = 10
+"""The number of ended tasks that are listed."""
 
-
-@dataclass(frozen=True)
-class _Sandbox:
-    """The host that has the output of a task, and the secrets to mask in it."""
-
-    host: str
-    secrets: set[str]
+ReadOutput = Callable[[KnownTask, str], str]
+"""Returns the end of a task's `stdout` or `stderr`, masked."""
 
 
 class OutputView(anywidget.AnyWidget):
@@ -76,8 +71,7 @@ class AppPage:
         """The id of the shown app."""
         self._app_source: Source[tuple[Mapping[str, Any], Sequence[Row]]] | None = None
         self._output_source: Source[str] | None = None
-        self._sandboxes: dict[str, _Sandbox] = {}
-        """Those of the listed tasks, and that of the selected one, which Marathon no longer lists once it has ended."""
+        self._listed: dict[str, KnownTask] = {}
         self._instances: int | None = None
         self._create_widgets(labels)
         self._show_nothing()
@@ -130,7 +124,7 @@ class AppPage:
         with self._lock:
             self.name, self._number.disabled = name, True
             markup.put(self._heading, _render_title(name, badge("", self._labels("reading"))))
-            self._sandboxes, self._instances = {}, None
+            self._listed, self._instances = {}, None
             for html in (self._definition, self._error, self._number_error):
                 markup.put(html, "")
             self.tasks.select(None)
@@ -200,22 +194,24 @@ class AppPage:
             if app["instances"] != self._instances:  # otherwise the field keeps what the user has typed
                 self._number.value = self._instances = app["instances"]
                 self._number.disabled = False
-            self._remember_sandboxes(app)
+            self._listed = self._list_tasks(app)
             self._show_task_end()
-            self.tasks.fill(rows.instance_rows(app["tasks"], self._names))
+            self.tasks.fill(rows.instance_rows(app["tasks"], self._listed, self._names))
             self.fit.fill(fit)
             markup.put(self._definition, _render_definition(app))
 
     # the output of a task
 
-    def _remember_sandboxes(self, app: Mapping[str, Any]) -> None:
-        """Store the sandbox of each task of the app. Of the ended tasks, keep only that of the selected one."""
-        self._sandboxes = {task: sandbox for task, sandbox in self._sandboxes.items() if task == self.tasks.selected}
-        names, secrets = self._names, list_secrets(app.get("env") or {})
-        for task in app["tasks"]:
-            earlier = task.get(DEFINITION) or {}  # a task of an earlier version has that environment
-            host = names.get(task["host"], task["host"])
-            self._sandboxes[task["id"]] = _Sandbox(host, secrets | list_secrets(earlier.get("env") or {}))
+    def _list_tasks(self, app: Mapping[str, Any]) -> dict[str, KnownTask]:
+        """Return the app's live tasks, those that ended last, and in any case the selected one, by id."""
+        mesos, names = self._mesos(), self._names
+        state = mesos.cluster if mesos else ClusterState("", [], [])
+        hosts = {**names, **{slave.id: names.get(slave.address, slave.hostname) for slave in state.slaves}}
+        prefix = app["id"].strip("/").replace("/", "_") + "."
+        tasks = merge_tasks((task for task in state.all_tasks if task.id.startswith(prefix)), [app], hosts)
+        most = sum(task.ended is None for task in tasks) + MOST_ENDED
+        selected = [task for task in (*tasks, *self._listed.values()) if task.id == self.tasks.selected]
+        return {task.id: task for task in reversed([*tasks[:most], *selected])}
 
     def _show_task_end(self) -> None:
         """If the selected task has ended, show a note in place of the button that kills it."""
@@ -229,11 +225,10 @@ class AppPage:
         with self._lock:
             before, self._output_source = self._output_source, None
             task = self.tasks.selected
-            set_visible(task in self._sandboxes, self._log)
+            set_visible(task in self._listed, self._log)
             self._show_task_end()
-            if task is not None and (sandbox := self._sandboxes.get(task)):
-                stream = cast(Stream, self._stream.value)
-                read = partial(self._read_tail, sandbox.host, task, stream, sandbox.secrets)
+            if task is not None and task in self._listed:
+                read = partial(self._read_tail, self._listed[task], self._stream.value)
                 self._output.text = self._labels("reading")
                 self._output_source = Source(f"output {task}", read, 2.0, self._on_output)
                 self._following.description = self._labels("stop")
@@ -241,8 +236,8 @@ class AppPage:
         if before is not None:
             before.close()
 
-    def _read_tail(self, host: str, task: str, stream: Stream, secrets: set[str], publish: Publish[str]) -> None:
-        publish(self._read_output(host, task, stream, secrets))
+    def _read_tail(self, task: KnownTask, stream: str, publish: Publish[str]) -> None:
+        publish(self._read_output(task, stream))
 
     def _on_output(self, source: Source[str]) -> None:
         """Show the task's new output or error, unless another task or stream was selected meanwhile."""

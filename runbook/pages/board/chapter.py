@@ -2,19 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
+from runbook.cluster.cluster import Cluster
 from runbook.pages.chapter import PageChapter
 from runbook.pages.gate import PageApproval
 from runbook.run.chapter import Chapter
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.questions import read_task_log
 from runbook.steps.api import ApiStep
 
 if TYPE_CHECKING:
     import ipywidgets
 
-    from runbook.pages.board.output import Stream
+    from runbook.services.marathon.task_history import KnownTask
 
 
 class ClusterBoard(PageChapter):
@@ -25,6 +27,7 @@ class ClusterBoard(PageChapter):
     parameters = Chapter.parameters | {"language"}
 
     _marathon: Marathon | None = None
+    _followed: Mapping[str, Cluster] = {}
 
     def show(self, language: str = "en") -> ipywidgets.Widget:
         """Return the page as a widget, with labels in English (`en`) or Chinese (`zh`). Several cells can show it.
@@ -51,7 +54,10 @@ class ClusterBoard(PageChapter):
         if self._marathon is not None:
             self._marathon.close()
 
-    def _read_output(self, host: str, task: str, stream: Stream, secrets: Collection[str]) -> str:
-        from runbook.pages.board.output import tail
-
-        return tail(self.hosts(), host, task, stream, secrets)
+    def _read_output(self, task: KnownTask, stream: str) -> str:
+        """Return the end of a task's output. While a task is followed, its reading keeps the secrets to mask."""
+        cluster = self._followed.get(task.id) or Cluster(self.site, self.hosts())
+        self._followed = {}  # a reading would keep an error too
+        lines, _ = read_task_log(cluster, task, stream)
+        self._followed = {task.id: cluster}
+        return "".join(f"{line}\n" for line in lines)

@@ -58,6 +58,8 @@ LABELS: Mapping[str, tuple[str, str]] = {
     "each": ("each instance", "每个实例"),
     "last_failure": ("last failure", "最近失败"),
     "task": ("task", "任务"),
+    "ended": ("ended (UTC)", "结束时间 (UTC)"),
+    "message": ("message", "消息"),
     "started": ("started (UTC)", "启动时间 (UTC)"),
     "container": ("container", "容器"),
     "image": ("image", "镜像"),

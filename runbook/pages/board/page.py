@@ -19,12 +19,11 @@ import ipywidgets
 from runbook.engine.modes import Mode
 from runbook.pages.board import charts, markup, rows
 from runbook.pages.board.actions import RollBack
-from runbook.pages.board.app_page import AppPage
+from runbook.pages.board.app_page import AppPage, ReadOutput
 from runbook.pages.board.charts_view import ChartsView
 from runbook.pages.board.connections import Sources, sources_of
 from runbook.pages.board.health import ClusterReadings, node_states
 from runbook.pages.board.labels import Labels
-from runbook.pages.board.output import ReadOutput
 from runbook.pages.board.sources import Reading, Source
 from runbook.pages.board.state import MarathonEvent, MarathonState, ProgressSample
 from runbook.pages.board.table import DataTable
@@ -48,8 +47,8 @@ _OF_NODES = {item.name for item in fields(ClusterReadings)}
 class BoardPage:
     """The widgets of one session.
 
-    `record` is the directory of its record, `end` is called to end it. `read_output` returns the output of a task,
-    given its host, its id and the name of the stream. `connect` returns the sources.
+    `record` is the directory of its record, `end` is called to end it. `read_output` returns the output of a task.
+    `connect` returns the sources.
     """
 
     def __init__(

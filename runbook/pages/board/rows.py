@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
+from math import inf
 from typing import Any
 
 from runbook._util.wording import megabytes, number, size
@@ -18,8 +19,9 @@ from runbook.pages.board.table import Column, Row, Share
 from runbook.secrets import mask
 from runbook.services.marathon.apps import completeness
 from runbook.services.marathon.definitions import app_of_task
-from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask
+from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask, seconds
 from runbook.services.marathon.tables import task_place
+from runbook.services.marathon.task_history import KnownTask
 from runbook.services.mesos.host_slaves import host_name
 from runbook.services.mesos.model import SlaveRecord
 from runbook.site.ports import PortRanges
@@ -179,18 +181,29 @@ def _describe_failure(failure: Mapping[str, Any] | None) -> str:
 
 def instance_columns(labels: Labels) -> Sequence[Column]:
     return (
-        Column(labels("task"), 40, "mono"),
-        Column(labels("host"), 24),
-        Column(labels("state"), 14, "state"),
-        Column(labels("started"), 22),
+        Column(labels("task"), 24, "mono"),
+        Column(labels("host"), 13),
+        Column(labels("state"), 11, "state"),
+        Column(labels("started"), 15, "text", moment),
+        Column(labels("ended"), 15, "text", moment),
+        Column(labels("message"), 22),
     )
 
 
-def instance_rows(tasks: Sequence[Mapping[str, Any]], names: Mapping[str, str]) -> Sequence[Row]:
-    """Return a row for each task of one app, with its health."""
+def instance_rows(
+    tasks: Sequence[Mapping[str, Any]], known: Mapping[str, KnownTask], names: Mapping[str, str]
+) -> Sequence[Row]:
+    """Return a row for each of the `tasks` that Marathon lists for an app, with its health, then for the ended ones."""
+    listed = {task.id: task for task in map(MarathonTask.of, tasks)}
+    ended = sorted((task for task in known.values() if task.id not in listed), key=lambda task: -(task.ended or inf))
+    messages = {task.id: task.message or "" for task in known.values()}
+    live = [
+        (name, name, task_place(task, names), task.state, seconds(task.started_at), None, messages.get(name, ""))
+        for name, task in listed.items()
+    ]
     return [
-        (task.id, task.id, task_place(task, names), task.state, _shorten_iso_time(task.started_at))
-        for task in map(MarathonTask.of, tasks)
+        *live,
+        *((task.id, task.id, task.host, task.state, task.started, task.ended, messages[task.id]) for task in ended),
     ]
 
 

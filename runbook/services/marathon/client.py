@@ -209,6 +209,14 @@ class Marathon(HttpClient):
         health = self._task_health() if any(map(lacks_results, apps)) else {}
         return [with_results(app, health) if lacks_results(app) else app for app in apps]
 
+    def definitions(self, name: str) -> list[App]:
+        """Return all definitions of an app that Marathon has kept; none if the app does not exist."""
+        try:
+            versions = self._parse_list(self._send("GET", f"{_build_app_path(name)}/versions"), "versions")
+        except NotFound:
+            return []
+        return [definition for version in versions if (definition := self.definition_at(name, version))]
+
     def definition_at(self, name: str, version: str | None) -> App | None:
         """Return an app's definition of that version; None if it is gone, since Marathon keeps only the last ones."""
         with suppress(NotFound):

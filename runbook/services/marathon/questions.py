@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
+from functools import partial
+from typing import TypeVar
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 
 from runbook.cluster.cluster import Cluster, client_question, question
-from runbook.errors import ServiceError
+from runbook.errors import NotFound, ServiceError
+from runbook.secrets.logs import list_secrets
 from runbook.services.common.zookeeper_session import read_children, session_of
 from runbook.services.marathon.client import TIMEOUTS, InstanceView, Marathon
-from runbook.services.marathon.definitions import app_of
+from runbook.services.marathon.definitions import app_of, app_of_task
 from runbook.services.marathon.instances.checks import (
     Instances,
     MarathonFramework,
@@ -23,9 +26,17 @@ from runbook.services.marathon.instances.checks import (
     resolve_announced,
     views_of,
 )
-from runbook.services.mesos.questions import leader_state
+from runbook.services.marathon.task_history import KnownTask, merge_tasks
+from runbook.services.mesos.model import ClusterState
+from runbook.services.mesos.questions import last_statuses, leader_state, slave_hosts, slave_states
+from runbook.services.mesos.slave.sandbox import read_output
 from runbook.site import Site
 from runbook.site.app_chapters import is_demonstration, own_apps
+
+T = TypeVar("T")
+
+LOG_BYTES = 32_768
+"""How much of the end of a task's output is read by default."""
 
 
 @question
@@ -133,6 +144,67 @@ def declared_instances(site: Site) -> dict[str, int]:
     if site.mysql.image in site.images:
         declared[site.mysql.app] = site.mysql.instances
     return declared
+
+
+@question
+def known_tasks(cluster: Cluster, *slaves: str) -> tuple[list[KnownTask], dict[str, ServiceError]]:
+    """Ask the leader, Marathon and these `slaves` for their tasks. Return them, and the error of each that is silent.
+
+    Live tasks come first, then the one that ended last.
+    """
+    silent: dict[str, ServiceError] = {}
+
+    def ask(who: str, question: Callable[[Cluster], T]) -> T | None:
+        try:
+            return question(cluster)
+        except ServiceError as error:
+            silent[who] = error
+            return None
+
+    leader = ask("the leading master", leader_state) or ClusterState("", [], [])
+    statuses = ask("the leading master's operator API", last_statuses) if leader.pid else None
+    apps = ask("Marathon", listed_apps) if cluster.site.having("marathon") else None
+    hosts = dict(slave_hosts(cluster))
+    hosts |= {slave.id: hosts.get(slave.address, slave.hostname) for slave in leader.slaves}
+    records, listed = list(leader.all_tasks), {task.id for task in leader.all_tasks}
+    for host, state in slave_states(cluster, *slaves).items():
+        if isinstance(state, ServiceError):
+            silent[host] = state
+            continue
+        for task in state.tasks:
+            hosts[task.slave_id] = host
+            if task.id not in listed:
+                records.append(task)
+    return merge_tasks(records, apps or (), hosts, statuses), silent
+
+
+@question
+def app_secrets(cluster: Cluster, app: str) -> set[str]:
+    """Return the secrets in the environment of every kept version of an app. Raises ServiceError.
+
+    Nothing tells which version an ended task ran.
+    """
+    with answering_client(cluster) as marathon:
+        return {secret for kept in marathon.definitions(app) for secret in list_secrets(kept.get("env") or {})}
+
+
+def read_task_log(cluster: Cluster, task: KnownTask, stream: str, most: int = LOG_BYTES) -> tuple[list[str], int]:
+    """Return the masked lines in the last `most` bytes of a task's `stdout` or `stderr`, and the size of that file.
+
+    The file is read afresh. Raises NotFound, StepFailed, HostUnreachable, and ServiceError if Marathon does not tell
+    which secrets to mask.
+    """
+    site = cluster.site
+    if task.host not in site.names.values():
+        hint = "its slave is not in the parameter file, or no longer answers"
+        raise NotFound(f"the host of {task.id} is unknown: {task.host}", hint)
+    secrets = app_secrets(cluster, task.app) if app_of_task(task.id) and site.having("marathon") else ()
+    read = partial(read_output, site, task=task.id, stream=stream, most=most, executor=task.executor)
+    output = cluster.hosts.only(task.host).examine_checked(read)[task.host]
+    if output is None:
+        hint = "a task that was never launched has none, and a slave removes old sandboxes"
+        raise NotFound(f"{task.host} has no {stream} of {task.id}", hint)
+    return output.mask(secrets), output.size
 
 
 def answering_client(cluster: Cluster) -> Marathon:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -176,9 +176,7 @@ def explain_failure(
     """
     message = " ".join(mask(failure.get("message") or "(no message)").split())
     lines_by_cause = dict(logged([*logs, *stderr, message], REVEALED))
-    cause = next((cause for cause in REVEALED if cause in lines_by_cause), None) or _classify_by_status(
-        failure["state"], message
-    )
+    cause = _choose_cause(failure["state"], message, lines_by_cause)
     if cause is PULL_FAILS:
         output = message if _is_pull(message) else lines_by_cause[cause]
         if pulled := re.search(r" pull (\S+)'", output):  # the app may name another image by now
@@ -196,6 +194,18 @@ def explain_failure(
     return cause.finding(
         failure["host"], f"{evidence} ({failure['taskId']}){note}", involves=(), severity=None, **values
     )
+
+
+def name_cause(state: str, message: str) -> str:
+    """Return what a task's last status shows, such as `out-of-memory`; empty if only that it has ended."""
+    cause = _choose_cause(state, message, dict(logged([message], REVEALED)))
+    if cause is PULL_FAILS:
+        cause = _find_pull_cause(message.rpartition("stderr = ")[2])
+    return "" if cause is FAILS else cause.id.removeprefix("app.")
+
+
+def _choose_cause(state: str, message: str, revealed: Collection[KnownCause]) -> KnownCause:
+    return next((cause for cause in REVEALED if cause in revealed), None) or _classify_by_status(state, message)
 
 
 def _is_pull(message: str) -> bool:

@@ -20,13 +20,14 @@ from dataclasses import replace
 from typing import Any
 from urllib.parse import urljoin, urlsplit
 
+from runbook import events
 from runbook._util.concurrency import run_concurrently
 from runbook.errors import NoLeader, NotReady, RunbookError, ServiceError, TunnelFailed, UnexpectedAnswer
 from runbook.hosts.ssh import routes
 from runbook.services.common.daemon.protection import OPEN, Protection
 from runbook.services.common.http.client import Answer, HttpClient, Timeouts, join_failures
 from runbook.services.mesos.election import MasterView, address_of, uptime_of
-from runbook.services.mesos.model import ClusterState, decode_state
+from runbook.services.mesos.model import ClusterState, ExecutorUse, SlaveState, decode_answer
 from runbook.site import HostParameters, Site
 
 State = Mapping[str, Any]
@@ -128,13 +129,24 @@ class MesosMaster(_Daemon):
             if _means_no_leader(error):
                 raise NoLeader(error.message, _WAIT_FOR_LEADER, answer=error.answer) from error
             raise
-        cluster = decode_state(answer)
+        cluster = decode_answer(answer, ClusterState)
         if not cluster.leader:
             raise NoLeader(f"{self.name} knows no leader", _WAIT_FOR_LEADER, answer=answer)
         if cluster.leader != cluster.pid or not cluster.elected_time:
             message = f"{self.name} does not lead, it names {address_of(cluster.leader)} as the leader"
             raise NoLeader(message, "ask the leader", answer=answer)
         return answer, cluster
+
+    def last_statuses(self) -> dict[str, State]:
+        """Return each task's last status by its id, with the `reason` and `message` that `/state` omits (from 1.1)."""
+        with events.muted():  # the record would show this POST as a write
+            answer = self.endpoint.request(
+                "POST", "/api/v1", body={"type": "GET_TASKS"}, headers={"Accept": "application/json"}
+            )
+        lists = _parse_object(answer, "get_tasks")["get_tasks"].values()
+        return {
+            task["task_id"]["value"]: task["statuses"][-1] for tasks in lists for task in tasks if task.get("statuses")
+        }
 
     def draining(self) -> frozenset[str]:
         """Return the hostnames and IP addresses of the machines that are being drained for maintenance.
@@ -260,6 +272,14 @@ class MesosSlave(_Daemon):
     def state(self) -> State:
         """Return `/slave(1)/state`. Raises `NotReady` while the slave recovers (503)."""
         return _parse_object(self.endpoint.get("/slave(1)/state"), "pid", "flags", "resources")
+
+    def tasks(self) -> SlaveState:
+        """Return the tasks in `state`."""
+        return decode_answer(self.endpoint.get("/slave(1)/state"), SlaveState)
+
+    def statistics(self) -> list[ExecutorUse]:
+        """Return what each running executor uses. A slave answers two such requests per second."""
+        return decode_answer(self.endpoint.get("/monitor/statistics"), list[ExecutorUse])
 
 
 _WAIT_FOR_LEADER = "wait about 10 s for an election; then check that ZooKeeper and a quorum of the masters run"

@@ -14,7 +14,7 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cached_property, lru_cache
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 from msgspec.structs import force_setattr
@@ -25,6 +25,8 @@ from runbook.services.common.http.client import Answer
 from runbook.services.mesos.resources import show
 from runbook.site.ports import PortRanges
 from runbook.site.resources import scalar
+
+T = TypeVar("T")
 
 FAILED = frozenset(f"TASK_{state}" for state in ("FAILED", "LOST", "ERROR", "DROPPED", "GONE"))
 """The task states that mean a failure, after which the framework starts a replacement."""
@@ -136,6 +138,7 @@ class TaskRecord(msgspec.Struct, frozen=True, kw_only=True):
     slave_id: str
     state: str
     framework_id: str = ""
+    executor_id: str = ""  # empty for a command or a Docker task, whose executor has the id of the task
     resources: MesosAmounts = MesosAmounts()
     statuses: list[TaskUpdate] = []
     container: msgspec.Raw = _EMPTY
@@ -216,7 +219,7 @@ class ClusterState(msgspec.Struct, frozen=True, dict=True):
     """The state of the cluster, as the leading master reports it.
 
     `unregistered_frameworks`: the ids of those that have not registered again since the leader changed. Their tasks are
-    the `orphan_tasks`. `id` and `flags` are those of the master.
+    the `orphan_tasks`. `id`, `version` and `flags` are those of the master.
     """
 
     pid: str
@@ -228,6 +231,7 @@ class ClusterState(msgspec.Struct, frozen=True, dict=True):
     completed_frameworks: list[FrameworkRecord] = []
     unregistered_frameworks: list[str] = []
     id: str = ""
+    version: str = ""
     flags: dict[str, str] = {}
 
     @classmethod
@@ -235,7 +239,8 @@ class ClusterState(msgspec.Struct, frozen=True, dict=True):
         """Return a parsed answer of `/master/state`, or a part of one, as this type. Raises msgspec.ValidationError."""
         if isinstance(state, ClusterState):
             return state
-        return _decoder.decode(msgspec.json.encode({"pid": "", "slaves": [], "frameworks": []} | _sanitize_json(state)))
+        content = msgspec.json.encode({"pid": "", "slaves": [], "frameworks": []} | _sanitize_json(state))
+        return _build_decoder(ClusterState).decode(content)
 
     @cached_property
     def tasks(self) -> Sequence[TaskRecord]:
@@ -273,13 +278,62 @@ class ClusterState(msgspec.Struct, frozen=True, dict=True):
         return next((framework for framework in self.frameworks if framework.id == framework_id), None)
 
 
-def decode_state(answer: Answer) -> ClusterState:
-    """Decode the answer to `/master/state`. Raises UnexpectedAnswer if it is not from Mesos."""
+class _ExecutorRecord(msgspec.Struct, frozen=True):
+    tasks: list[TaskRecord] = []
+    completed_tasks: list[TaskRecord] = []
+
+
+class _SlaveFramework(msgspec.Struct, frozen=True):
+    executors: list[_ExecutorRecord] = []
+    completed_executors: list[_ExecutorRecord] = []
+
+
+class SlaveState(msgspec.Struct, frozen=True):
+    """What a slave remembers: the last 150 ended executors of each framework, even after the leader has changed."""
+
+    frameworks: list[_SlaveFramework]
+    completed_frameworks: list[_SlaveFramework] = []
+
+    @property
+    def tasks(self) -> Iterator[TaskRecord]:
+        """Its tasks, including the ended ones."""
+        for framework in (*self.frameworks, *self.completed_frameworks):
+            for executor in (*framework.executors, *framework.completed_executors):
+                yield from executor.tasks
+                yield from executor.completed_tasks
+
+
+class ResourceUse(msgspec.Struct, frozen=True, gc=False):
+    """What a container uses. Which numbers a slave measures depends on its isolators."""
+
+    timestamp: float
+    cpus_user_time_secs: float = math.nan
+    cpus_system_time_secs: float = math.nan
+    cpus_limit: float = math.nan
+    mem_rss_bytes: float = math.nan
+    mem_limit_bytes: float = math.nan
+
+    @property
+    def cpu_seconds(self) -> float:
+        """The CPU time since its start."""
+        return self.cpus_user_time_secs + self.cpus_system_time_secs
+
+
+class ExecutorUse(msgspec.Struct, frozen=True, gc=False):
+    """An entry of a slave's `/monitor/statistics`. The limits include 0.1 CPUs and 32 MB for Mesos' own executor."""
+
+    executor_id: str
+    statistics: ResourceUse
+
+
+def decode_answer(answer: Answer, kind: type[T]) -> T:
+    """Decode an answer as one of these types, or a list of them. Raises UnexpectedAnswer if it is not from Mesos."""
+    decoder = _build_decoder(kind)
     try:
         try:
-            return _decoder.decode(answer.body)
+            return decoder.decode(answer.body)
         except (msgspec.DecodeError, UnicodeError):  # the slow way is rarely needed
-            return _decoder.decode(msgspec.json.encode(_sanitize_json(answer.json())))
+            return decoder.decode(msgspec.json.encode(_sanitize_json(answer.json())))
     except msgspec.MsgspecError as error:
         raise UnexpectedAnswer(
             f"{answer.url} does not answer as Mesos does: {error}",
@@ -308,4 +362,7 @@ def _decode_field(field: msgspec.Raw) -> Mapping[str, Any]:
 
 
 _ports = lru_cache(maxsize=4096)(PortRanges.of_mesos)
-_decoder = msgspec.json.Decoder(ClusterState, dec_hook=lambda _, text: _ports(text))
+
+
+def _build_decoder(kind: type[T]) -> msgspec.json.Decoder[T]:
+    return msgspec.json.Decoder(kind, dec_hook=lambda _, text: _ports(text))

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from functools import partial
+from typing import TypeVar
 
+from runbook._util.concurrency import run_concurrently
 from runbook.cluster.cluster import Cluster, question
 from runbook.errors import NoLeader, RunbookError, ServiceError
 from runbook.hosts.facts import Unknown
@@ -13,12 +15,14 @@ from runbook.services.common.daemon.addresses import ip_of, ips_of
 from runbook.services.common.http.client import Timeouts
 from runbook.services.common.machines import without_port
 from runbook.services.common.zookeeper_session import SESSION_TIMEOUT, session_of
-from runbook.services.mesos.client import Masters, MesosMaster, masters_of
+from runbook.services.mesos.client import Masters, MesosMaster, MesosSlave, State, masters_of
 from runbook.services.mesos.election import Election, MasterView, read_election
 from runbook.services.mesos.ensemble import MasterEnsemble, find_process_and_replica
 from runbook.services.mesos.host_names import names_of_slaves
-from runbook.services.mesos.model import ClusterState
+from runbook.services.mesos.model import ClusterState, ExecutorUse, SlaveState
 from runbook.services.mesos.registrations import Registrations, list_announced_addresses
+
+T = TypeVar("T")
 
 _HURRIED = 5.0
 """Seconds for which a diagnosis waits for a session with ZooKeeper."""
@@ -100,6 +104,42 @@ def slave_hosts(cluster: Cluster) -> Mapping[str, str]:
     except ServiceError:
         return cluster.site.names
     return {**cluster.site.names, **names_of_slaves(cluster.site, state)}
+
+
+@question
+def last_statuses(cluster: Cluster) -> Mapping[str, State]:
+    """Return each task's last status by its id; none before Mesos 1.1, which does not tell. Raises ServiceError."""
+    if leader_state(cluster).version.startswith(("0.", "1.0.")):
+        return {}
+    with masters_of(cluster.site) as masters:
+        return masters.leader().last_statuses()
+
+
+@question
+def slave_states(cluster: Cluster, *hosts: str) -> dict[str, SlaveState | ServiceError]:
+    """Return the tasks that the slave on each host remembers, or its error. Raises SecretError."""
+    return _ask_slaves(cluster, hosts, MesosSlave.tasks)
+
+
+@question
+def slave_statistics(cluster: Cluster, *hosts: str) -> dict[str, list[ExecutorUse] | ServiceError]:
+    """Return what the executors on each host use, or the error of its slave. Raises SecretError."""
+    return _ask_slaves(cluster, hosts, MesosSlave.statistics)
+
+
+def _ask_slaves(
+    cluster: Cluster, names: Collection[str], ask: Callable[[MesosSlave], T]
+) -> dict[str, T | ServiceError]:
+    hosts = {host.name: host for host in cluster.site.hosts}
+
+    def ask_slave(name: str) -> T | ServiceError:
+        try:
+            with MesosSlave.of(cluster.site, hosts[name]) as slave:
+                return ask(slave)
+        except ServiceError as error:
+            return error
+
+    return dict(zip(names, run_concurrently(ask_slave, names), strict=True))
 
 
 @question

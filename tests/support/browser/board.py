@@ -20,6 +20,7 @@ from runbook.pages.board.sources import Source
 from runbook.pages.gate import PageApproval
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.task_history import KnownTask
 from runbook.services.platform.rules.access import UNREACHABLE
 from runbook.services.zookeeper.client import ServerStats
 from runbook.services.zookeeper.ensemble import EnsembleMember
@@ -58,8 +59,8 @@ def show_board(site_file: str) -> ipywidgets.Widget:
                 assert isinstance(refused.result, ApplyResult)  # noqa: PT017
                 return refused.result.results[0]
 
-    def read_output(host: str, task: str, stream: str, secrets: object) -> str:
-        return f"{stream} of {task}"
+    def read_output(task: KnownTask, stream: str) -> str:
+        return f"{stream} of {task.id}"
 
     session = ActionSession(perform)
     page = BoardPage(session, site, Mode.APPLY, directory, lambda: page.stop(), read_output, Labels(), connect)

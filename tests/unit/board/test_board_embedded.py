@@ -21,7 +21,7 @@ from runbook.run.chapter import Chapter
 from runbook.run.live import panels
 from runbook.services.common.http.client import Answer
 from runbook.services.marathon.client import InstanceView
-from runbook.services.mesos.model import decode_state
+from runbook.services.mesos.model import ClusterState, decode_answer
 from runbook.services.mesos.questions import master_ensemble
 from runbook.services.registry.tables import for_people, repositories_table, survey
 from runbook.views.tables import Table
@@ -123,7 +123,9 @@ def test_the_frame_is_what_the_cell_shows(
 
 def test_the_frame_of_the_slaves_has_the_columns_of_the_chapter() -> None:
     document = text("one-node/master_state.json").replace("198.51.100.154", "127.0.0.1")
-    frame = tabulate(site_of(9), "slaves", MesosState(decode_state(Answer("", 200, {}, document.encode())))).frame
+    frame = tabulate(
+        site_of(9), "slaves", MesosState(decode_answer(Answer("", 200, {}, document.encode()), ClusterState))
+    ).frame
     assert frame[["host", "memory used (MB)"]].to_numpy().tolist() == [["node1", 32]]
 
 

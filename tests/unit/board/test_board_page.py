@@ -22,7 +22,7 @@ from runbook.pages.board.state import MesosState
 from runbook.pages.session import ActionSession
 from runbook.services.common.http.client import Answer
 from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.model import decode_state
+from runbook.services.mesos.model import ClusterState, decode_answer
 from tests.support.doubles.marathon import marathon_site, parameters
 from tests.support.recorded.mesos import text
 from tests.support.running.page_widgets import html_of, labelled, until
@@ -59,7 +59,9 @@ def test_a_failing_source_shows_its_error_and_the_others_their_data() -> None:
         def fail(publish: Callable[[Any], None]) -> None:
             raise EndpointUnreachable("marathon on node1: connection refused", "start it")
 
-        mesos = MesosState(decode_state(Answer("", 200, {}, text("one-node/master_state.json").encode())))
+        mesos = MesosState(
+            decode_answer(Answer("", 200, {}, text("one-node/master_state.json").encode()), ClusterState)
+        )
         return {
             "marathon": Source("marathon", fail, 60.0, changed),
             "mesos": Source("mesos", lambda publish: publish(mesos), 60.0, changed),
@@ -85,7 +87,7 @@ def test_dollar_signs_make_no_formula() -> None:
 
 
 def test_charts_need_no_network_and_have_the_colour_of_the_text() -> None:
-    mesos = MesosState(decode_state(Answer("", 200, {}, text("one-node/master_state.json").encode())))
+    mesos = MesosState(decode_answer(Answer("", 200, {}, text("one-node/master_state.json").encode()), ClusterState))
     labels = Labels()
     samples = [(float(second), "/web", second, 3) for second in range(4)]
     for chart in (

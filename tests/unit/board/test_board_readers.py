@@ -27,7 +27,7 @@ from runbook.services.common.http.client import Answer
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.mesos.client import Masters, MesosMaster
-from runbook.services.mesos.model import decode_state
+from runbook.services.mesos.model import ClusterState, decode_answer
 from runbook.services.zookeeper import questions
 from tests.support.doubles.http_server import Loopback, Piece, Request, Silence, answer
 from tests.support.doubles.marathon import marathon_site, site_of
@@ -44,7 +44,7 @@ STATE = "one-node/master_state.json"
 
 
 def mesos_of(content: bytes) -> MesosState:
-    return MesosState(decode_state(Answer("http://master/state", 200, {}, content)))
+    return MesosState(decode_answer(Answer("http://master/state", 200, {}, content), ClusterState))
 
 
 def test_slaves_and_tasks_of_a_recorded_state() -> None:

@@ -6,7 +6,6 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from pathlib import PurePosixPath
 
 from runbook._util.wording import duration, first, plural
 from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule
@@ -16,7 +15,7 @@ from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.containers import InspectedContainer
 from runbook.hosts.facts.listeners import listeners
 from runbook.hosts.facts.logs import LogEnd
-from runbook.secrets.logs import list_secrets, mask_log
+from runbook.secrets.logs import list_secrets
 from runbook.services.common.deployments import instance_url
 from runbook.services.common.rules.docker_restart import with_restart
 from runbook.services.marathon import task_failures
@@ -37,7 +36,7 @@ from runbook.services.marathon.questions import (
 )
 from runbook.services.mesos.flags import SLAVE, directories
 from runbook.services.mesos.questions import slave_hosts
-from runbook.services.mesos.slave.sandbox import output_file
+from runbook.services.mesos.slave.sandbox import read_output
 from runbook.site.app_chapters import own_apps
 from runbook.views.findings import ApplyCommand, Finding, Severity
 
@@ -176,15 +175,11 @@ def last_failure(cluster: ExaminedCluster, app: MarathonApp, delay: float, *, re
     if host is not None:
         with suppress(RunbookError):
             (log_dir,) = directories(site, SLAVE, "log_dir").on(host)
-            log = _read_log_end(host, f"{log_dir}/{site.mesos.slave_program}.INFO", 262_144)
-            logs += (line for line in log if failure["taskId"] in line)
-            if path := output_file(site, host, failure["taskId"], "stderr", failure.get("slaveId", "")):
-                stderr = _mask_failed_log(cluster, app, _read_log_end(host, path, 8192))
-                logs += (
-                    _find_oom_kills(host, failure.get("slaveId", ""), PurePosixPath(path).parent.name)
-                    if app.image
-                    else ()
-                )
+            if log := host.value(LogEnd(f"{log_dir}/{site.mesos.slave_program}.INFO", 262_144)):
+                logs += (line for line in log.lines if failure["taskId"] in line)
+            if output := read_output(site, host, failure["taskId"], "stderr", 8192):
+                stderr = output.mask(_list_failed_secrets(cluster, app)) if output.unmasked else ()
+                logs += _find_oom_kills(host, failure.get("slaveId", ""), output.run) if app.image else ()
     finding = diagnose.explain_last_failure(app, delay, stderr, logs, name)
     if finding.id == task_failures.PORT_TAKEN.id and host is not None:
         return _add_port_holder(host, finding)
@@ -193,18 +188,13 @@ def last_failure(cluster: ExaminedCluster, app: MarathonApp, delay: float, *, re
     return finding
 
 
-def _mask_failed_log(cluster: ExaminedCluster, app: MarathonApp, lines: Sequence[str]) -> list[str]:
-    """Return the output of an app's last failed task without the secrets of its environment. Raises ServiceError."""
+def _list_failed_secrets(cluster: ExaminedCluster, app: MarathonApp) -> set[str]:
+    """Return the secrets in the environment of an app's last failed task. Raises ServiceError."""
     secrets = list_secrets(app.raw.get("env") or {})
     version = app.raw["lastTaskFailure"].get("version")
-    if lines and version and version != app.raw.get("version"):
+    if version and version != app.raw.get("version"):
         secrets |= list_secrets((definition_at(cluster, app.id, version) or {}).get("env") or {})
-    return mask_log("\n".join(lines), secrets).splitlines()
-
-
-def _read_log_end(host: HostFacts, path: str, size: int) -> Sequence[str]:
-    log = host.value(LogEnd(path, size))
-    return log.lines if log else ()
+    return secrets
 
 
 def _find_oom_kills(host: HostFacts, slave_id: str, run: str) -> list[str]:

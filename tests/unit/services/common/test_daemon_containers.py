@@ -34,7 +34,6 @@ from runbook.operations.members import ChangeMembers
 from runbook.operations.members.transition import Transition
 from runbook.overview import checks as preflight_checks
 from runbook.overview.host_report import HostReport
-from runbook.pages.board.output import BYTES, tail
 from runbook.services.common.daemon.containers import daemon_containers, refuse_containers
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.common.rules.starting import at_boot
@@ -44,6 +43,7 @@ from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.rules.daemon import MarathonOnHost
 from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.mesos.slave.chapter import MesosSlaves
+from runbook.services.mesos.slave.sandbox import read_output
 from runbook.services.zookeeper import steps as zookeeper
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
@@ -346,8 +346,11 @@ def test_a_container_starts_at_boot_by_its_policy_or_by_a_unit() -> None:
 def test_the_board_reads_a_sandbox_of_the_container(on: Callable[..., Hosts], mounts: dict, root: str) -> None:
     path = f"{root}/slaves/S0/frameworks/F/executors/web.1/runs/1/stdout"
     host = running("mesos_slave", mounts=mounts, environment={"MESOS_WORK_DIR": "/work"}).write(path, "")
-    host.given[LogEnd(path, BYTES)] = LogLines(("started",))
-    assert tail(on(host), "node1", "web.1", "stdout", ()) == "started\n"
+    host.given[LogEnd(path, 4096)] = LogLines(("started",))
+    hosts = on(host)
+    output = read_output(hosts.site, hosts.reading("node1"), "web.1", "stdout", 4096)
+    assert output is not None
+    assert output.mask(()) == ["started"]
 
 
 def test_collect_reads_the_log_and_the_settings_in_the_container(on: Callable[..., Hosts]) -> None:

@@ -10,7 +10,7 @@ import pytest
 
 from runbook.errors import UnexpectedAnswer
 from runbook.services.common.http.client import Answer
-from runbook.services.mesos.model import ClusterState, MesosAmounts, SlaveRecord, decode_state
+from runbook.services.mesos.model import ClusterState, MesosAmounts, SlaveRecord, decode_answer
 from runbook.site.ports import PortRanges
 from tests.support.recorded.mesos import payload
 
@@ -28,7 +28,7 @@ STATES = recorded_states()
 
 
 def decoded(state: object) -> ClusterState:
-    return decode_state(Answer("http://master/state", 200, {}, json.dumps(state).encode()))
+    return decode_answer(Answer("http://master/state", 200, {}, json.dumps(state).encode()), ClusterState)
 
 
 def test_the_recordings_have_both_versions_and_standbys() -> None:
@@ -106,5 +106,5 @@ def test_an_odd_value_of_one_framework_does_not_hide_the_cluster(field: str) -> 
     framework = '{"id": "F", "tasks": [{"id": "t", "slave_id": "S0", "state": "TASK_RUNNING"}], ' + field + "}"
     body = '{"pid": "m", "slaves": [], "frameworks": [' + framework + "]}"
     answer = Answer("http://master/state", 200, {}, body.encode())
-    for cluster in (decode_state(answer), ClusterState.of(answer.json())):
+    for cluster in (decode_answer(answer, ClusterState), ClusterState.of(answer.json())):
         assert [task.id for task in cluster.live_tasks] == ["t"]

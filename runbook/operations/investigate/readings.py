@@ -1,0 +1,193 @@
+"""The frames and logs that any cell of an open chapter can ask for."""
+
+from __future__ import annotations
+
+import difflib
+import time
+from collections.abc import Collection, Mapping
+from typing import TYPE_CHECKING
+
+from runbook._util.stdio import print_note
+from runbook._util.wording import first, plural, size
+from runbook.errors import NotFound, ParameterError, RunbookError
+from runbook.events import Note, emit_note
+from runbook.run.chapter import Chapter
+from runbook.secrets import mask
+from runbook.site.arguments import NOTEBOOK
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+    from runbook.cluster.cluster import Cluster
+    from runbook.operations.investigate.task_log import TaskLog
+    from runbook.services.marathon.task_history import KnownTask
+
+STREAMS = ("stdout", "stderr")
+SAMPLING = 1.0
+"""The least seconds between the two samples from which the use of CPUs is computed."""
+_MOST_KB = 10_000
+_MOST_WARNINGS = 5
+
+
+class Readings(Chapter):
+    """A chapter whose cells can read tasks, logs and disks. Each call reads afresh, in any mode, and changes nothing.
+
+    What does not answer is named in a warning, in the record, and in the frame's `attrs["unanswered"]`.
+    An unknown `app` or `host` raises ParameterError.
+    """
+
+    def tasks(self, app: str = "", host: str = "") -> pd.DataFrame:
+        """Return the running tasks, then the ended ones, the latest first.
+
+            run.tasks("/shop").query("failed").groupby("host").size()
+
+        Mesos 0.28 keeps no `reason` or `message`: there, only the last failure of each app has them.
+        """
+        from runbook.operations.investigate.frames import tabulate_tasks
+
+        tasks, silent = self._find_tasks(self._begin_reading(), app, host)
+        return _name_silent(tabulate_tasks(tasks, time.time()), silent, "tasks or their details may be missing")
+
+    def usage(self, app: str = "", host: str = "") -> pd.DataFrame:
+        """Return the memory and the CPUs that each running task really uses, beside its limits.
+
+            run.usage(host="node2").nlargest(5, "mem_percent")
+
+        `cpus` is measured over a second or more. The limits include 32 MB and 0.1 CPUs for Mesos' executor.
+        """
+        from runbook.operations.investigate.frames import Sample, tabulate_usage
+        from runbook.services.mesos.questions import slave_statistics
+
+        tasks, silent = self._find_tasks(self._begin_reading(), app, host, only_live=True)
+        hosts = {task.host for task in tasks}
+        silent |= dict.fromkeys(hosts - set(self._list_slaves("")), "it is no slave of the parameter file")
+
+        def sample() -> Sample:
+            uses = {}
+            for name, answer in slave_statistics(self._begin_reading(), *sorted(hosts - silent.keys())).items():
+                if isinstance(answer, RunbookError):
+                    silent[name] = answer.message
+                else:
+                    uses.update({(name, use.executor_id): use.statistics for use in answer})
+            return uses
+
+        before = sample()
+        time.sleep(SAMPLING if before else 0)
+        return _name_silent(tabulate_usage(tasks, before, sample()), silent, "tasks or their numbers may be missing")
+
+    def disks(self, host: str = "") -> pd.DataFrame:
+        """Return the space and the inodes in use on each host and mount point, and what the cluster keeps there.
+
+        run.disks().query("percent > 80 or inodes_percent > 80")
+        """
+        from runbook.hosts.facts import Unknown
+        from runbook.operations.investigate.frames import tabulate_disks
+        from runbook.services.platform.questions import host_disks
+
+        names = self._list_hosts(host)
+        hosts = host_disks(self._begin_reading(), *names)
+        silent = {}
+        for name, disks in hosts.items():
+            if isinstance(disks, Unknown):
+                silent[name] = disks.cause
+            else:
+                silent |= {f"{name}:{path}": disk.cause for path, disk in disks.items() if isinstance(disk, Unknown)}
+        return _name_silent(tabulate_disks(hosts), silent, "its row has no numbers")
+
+    def log(self, task: str, stream: str = "stdout", *, kb: int = 32) -> TaskLog:
+        """Return the last `kb` kilobytes of a task's `stdout` or `stderr`, masked, even after the task has ended.
+
+            run.log(run.tasks("/shop").query("failed").task.iloc[0], "stderr")
+
+        Raises ParameterError; NotFound if its sandbox is gone; and the errors of a host or a Marathon that is silent.
+        """
+        if stream not in STREAMS:
+            raise ParameterError.of(NOTEBOOK, "stream", f"no stream {stream!r}", "use stdout or stderr")
+        if type(kb) is not int or not 1 <= kb <= _MOST_KB:
+            raise ParameterError.of(NOTEBOOK, "kb", f"cannot read {kb!r} kB", f"use an integer from 1 to {_MOST_KB}")
+        hint = "pass one value of the column `task` of tasks()"
+        if not isinstance(task, str) or not task:
+            raise ParameterError.of(NOTEBOOK, "task", f"expected the id of a task, got {task!r:.60}", hint)
+        from runbook.services.marathon.questions import known_tasks
+
+        cluster = self._begin_reading()
+        for slaves in ((), self._list_slaves("")):  # the leader knows most tasks
+            tasks, silent = known_tasks(cluster, *slaves)
+            found = next((known for known in tasks if known.id == task), None)
+            if found is not None and (slaves or found.host in self.site.names.values()):
+                return self._read_log(cluster, found, stream, kb)
+        if silent:
+            raise NotFound(f"no task {task} is known, but {first(list(silent), 5)} did not answer", "try again later")
+        raise ParameterError.of(NOTEBOOK, "task", f"the cluster knows no task {task!r}", hint)
+
+    def _read_log(self, cluster: Cluster, task: KnownTask, stream: str, kb: int) -> TaskLog:
+        from runbook.operations.investigate.task_log import TaskLog
+        from runbook.services.marathon.questions import read_task_log
+
+        self.site.missing_secrets()  # resolves all secrets, so that they are masked
+        lines, length = read_task_log(cluster, task, stream, kb * 1024)
+        extent = f"the last {plural(len(lines), 'line')} of {size(length)}" if length > kb * 1024 else size(length)
+        return TaskLog.of(lines, f"{stream} of {task.id} on {task.host}: {extent}")
+
+    def _begin_reading(self) -> Cluster:
+        """Empty the cache of facts, and return a new reading. Raises ChapterMisused if the chapter is not open."""
+        from runbook.cluster.cluster import Cluster
+        from runbook.hosts.facts.cache import cache
+
+        self._chapter_run.refuse_closed()
+        cache.close()
+        return Cluster(self.site, self.hosts().whole_site())
+
+    def _list_hosts(self, host: str) -> list[str]:
+        """Return the name of this host, or without it of all hosts. Raises ParameterError."""
+        names = [known.name for known in self.site.hosts]
+        if not isinstance(host, str) or (host and host not in names):
+            raise _build_unknown_error("host", host, names)
+        return [host] if host else names
+
+    def _list_slaves(self, host: str) -> list[str]:
+        slaves = {slave.name for slave in self.site.having("mesos_slave")}
+        return [name for name in self._list_hosts(host) if name in slaves]
+
+    def _find_tasks(
+        self, cluster: Cluster, app: str, host: str, *, only_live: bool = False
+    ) -> tuple[list[KnownTask], dict[str, str]]:
+        """Return the tasks of an app on a host, and the error of whatever did not answer. Raises ParameterError."""
+        from runbook.services.marathon.questions import known_tasks, listed_apps
+
+        slaves = self._list_slaves(host)
+        if not isinstance(app, str):
+            raise _build_unknown_error("app", app, ())
+        tasks, silent = known_tasks(cluster, *(() if only_live else slaves))
+        if only_live and silent:  # otherwise the leader knows all live tasks
+            tasks, silent = known_tasks(cluster, *slaves)
+        if app:
+            names = {task.app for task in tasks}
+            if self.site.having("marathon") and "Marathon" not in silent:
+                names |= {listed["id"] for listed in listed_apps(cluster)}
+            name = app if app in names else f"/{app.strip('/')}"
+            if name not in names and silent.keys() <= set(slaves):
+                raise _build_unknown_error("app", app, names)
+            tasks = [task for task in tasks if task.app == name]
+        chosen = [task for task in tasks if host in ("", task.host) and (not only_live or task.is_live)]
+        return chosen, {name: error.message for name, error in silent.items()}
+
+
+def _build_unknown_error(kind: str, given: object, known: Collection[str]) -> ParameterError:
+    if not isinstance(given, str):
+        return ParameterError.of(NOTEBOOK, kind, f"expected a name, got {given!r:.60}", f"name one {kind}, as a string")
+    names = difflib.get_close_matches(given, known) or sorted(known)
+    hint = f"use one of: {first(names, 20)}" if names else f"the cluster has no {kind}"
+    return ParameterError.of(NOTEBOOK, kind, f"the cluster has no {kind} {given!r}", hint)
+
+
+def _name_silent(frame: pd.DataFrame, silent: Mapping[str, str], effect: str) -> pd.DataFrame:
+    """Show and record a warning about what did not answer, and return the frame with that in its `attrs`."""
+    frame.attrs["unanswered"] = errors = {name: mask(error) for name, error in silent.items()}
+    warnings = [f"no answer from {name}, so {effect}: {error}" for name, error in errors.items()]
+    if len(warnings) > _MOST_WARNINGS:
+        warnings[_MOST_WARNINGS:] = [f"no answer either from {', '.join(list(errors)[_MOST_WARNINGS:])}"]
+    for warning in map(Note.warning, warnings):
+        emit_note(warning)
+        print_note(warning.marked)
+    return frame

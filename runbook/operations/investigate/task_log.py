@@ -1,0 +1,30 @@
+"""The end of a task's output."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from markupsafe import Markup
+
+from runbook._util.stdio import VISIBLE
+from runbook.views.marks import LITERAL
+
+
+class TaskLog(str):
+    """Masked text that a notebook shows line by line, below its `heading`."""
+
+    heading = ""
+
+    @classmethod
+    def of(cls, lines: Sequence[str], heading: str) -> TaskLog:
+        """Return these lines as one text."""
+        log = cls("".join(f"{line}\n" for line in lines))
+        log.heading = heading
+        return log
+
+    def __repr__(self) -> str:
+        return f"{self.heading}\n{self}".translate(VISIBLE)
+
+    def _repr_html_(self) -> str:
+        block = '<div class="{}"><b>{}</b><pre style="white-space:pre-wrap">{}</pre></div>'
+        return Markup(block).format(LITERAL, self.heading, self.translate(VISIBLE))
