@@ -53,6 +53,7 @@ if TYPE_CHECKING:
     from runbook.hosts.ssh.shell import quote as quote
     from runbook.operations.arguments import Validation as Validation
     from runbook.operations.operation import Operation as Operation
+    from runbook.operations.own_notebook import Runbook as Runbook
     from runbook.records.conclusion import Conclusion as Conclusion
     from runbook.run.chapter import Chapter as Chapter
     from runbook.run.chapter import section as section
@@ -97,6 +98,7 @@ _PUBLIC = {
     "views.findings": ("Finding", "Findings"),
     "operations.arguments": ("Validation",),
     "operations.operation": ("Operation",),
+    "operations.own_notebook": ("Runbook",),
     "records.conclusion": ("Conclusion",),
     "engine.changing": ("begin_change",),
     "engine.checks": ("CheckOutcome", "CheckResult", "Precondition"),

@@ -77,13 +77,14 @@ def validate_arguments(notebook: Notebook, site: Site, given: Mapping[str, Any])
 
     An operation of the user's own is left to `rollout.own_code`.
     """
+    from runbook.run.cells.parameter_cells import COMMON
     from runbook.run.notebooks import Notebook
     from runbook.run.workspace.layout import FILES
 
     if (kind := operation(notebook.number)) is not None:
         # A customised notebook may have further parameters, which only its own cells use.
         shipped = Notebook(FILES / "notebooks" / "operations" / notebook.path.name)
-        known = shipped.defaults.keys() - {"site_file", "mode", "approve_all", "reason"}
+        known = shipped.defaults.keys() - COMMON
         kind(site).configure(**{name: value for name, value in {**notebook.defaults, **given}.items() if name in known})
 
 

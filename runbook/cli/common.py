@@ -25,7 +25,14 @@ Decorator = Callable[[Callable[..., None]], Callable[..., None]]
 
 WIDE = 10_000
 """Output width for a pipe or file: wide enough that no table is truncated, so that other programs see whole names."""
-NOTEBOOK_OPTIONS = {"site_file": "the argument SITE", "mode": "--mode", "yes": "--yes", "approve_all": "--yes"}
+NOTEBOOK_OPTIONS = {
+    "site_file": "the argument SITE",
+    "mode": "--mode",
+    "plan": "--plan",
+    "approve": "--approve",
+    "approve_all": "--yes",
+    "yes": "--yes",
+}
 """The parameters that every notebook has, and how a command sets them."""
 
 
@@ -133,31 +140,11 @@ def _print_reminder(text: str) -> None:
 _MINUTES_OR_MONTHS = re.compile(r"([0-9]{1,9}) ?[mM]")
 
 
-def record_path(reference: str, outputs: Path | None = None) -> Path:
-    """Return the directory of a record, from its path, its name in `outputs`, a prefix of that name, or `last`.
+def record_path(reference: str) -> Path:
+    """Return the directory of the record that an argument names (`find_record`). Raises RecordError."""
+    from runbook.run.references import find_record
 
-    A name that the given `outputs` lacks is also looked up in the default one; `last` is not.
-    Raises RecordError if there is none, or several.
-    """
-    from runbook._util.paths import upwards
-    from runbook.records.record import all_of, find
-
-    if outputs and (reference == "last" or any(path.name.startswith(reference) for path in all_of(outputs))):
-        return find(reference, outputs)
-    return find(reference, upwards("outputs"))
-
-
-def record_to_follow(reference: str, outputs: Path | None = None) -> Path:
-    """Return the directory of a record that decides what runs: its parameter file, notebooks and approvals.
-
-    Raises ParameterError for one of another user, unless `reference` is its path.
-    """
-    from runbook import own
-
-    directory = record_path(reference, outputs)
-    if directory != Path(reference):
-        own.refuse_foreign(directory.parent, [directory])
-    return directory
+    return find_record(reference)
 
 
 def point_in_time(text: str) -> datetime:

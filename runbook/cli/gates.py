@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from runbook.cli import completion
-from runbook.cli.common import combined, record_to_follow
+from runbook.cli.common import combined
 
 _OPTIONS = (
     click.option(
@@ -40,7 +40,7 @@ def with_plan(options: Mapping[str, Any], *, resumed: bool = False, site_named: 
     """Return the options with the `ReviewedPlan` that `--plan` names, or without the key `plan`.
 
     `resumed`: the mode is that of a record. `site_named`: the command has SITE. Raises UsageError for options that
-    contradict each other, and the errors of `ReviewedPlan.of` and `last_plan.require_plain`.
+    contradict each other, and the errors of `ReviewedPlan.find`.
     """
     others = {name: value for name, value in options.items() if name != "plan"}
     reference = options.get("plan")
@@ -50,14 +50,9 @@ def with_plan(options: Mapping[str, Any], *, resumed: bool = False, site_named: 
         raise click.UsageError("--plan is empty: name the record of a plan")
     if not resumed and options.get("mode") != "apply":
         raise click.UsageError("--plan needs --mode apply")
-    from runbook._util.paths import upwards
-    from runbook.run.approvals import last_plan
     from runbook.run.approvals.reviewed_plan import ReviewedPlan
 
-    name = reference
-    if reference == last_plan.LAST:
-        name = last_plan.find(options.get("outputs") or upwards("outputs")).name
-    plan = ReviewedPlan.of(record_to_follow(name, options.get("outputs")))
-    if reference == last_plan.LAST:
-        click.echo(last_plan.require_plain(plan.directory, site_named=site_named or resumed), err=True)
+    plan, which = ReviewedPlan.find(reference, options.get("outputs"), site_named=site_named or resumed)
+    if which:
+        click.echo(which, err=True)
     return {**others, "plan": plan}

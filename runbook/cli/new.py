@@ -11,23 +11,24 @@ from runbook.cli.common import DIRECTORY
 
 
 @click.command()
-@click.argument("kind", type=click.Choice(["chapter", "operation"]))
+@click.argument("kind", type=click.Choice(["notebook", "chapter", "operation"]))
 @click.argument("name")
 @click.option("--notebooks", type=DIRECTORY, help="Directory of the notebooks.  [default: notebooks]")
 def new(kind: str, name: str, notebooks: Path | None) -> None:
-    """Begin a chapter or an operation of your own in the working directory.
+    """Begin a notebook, a chapter or an operation of your own in the working directory.
 
-    Writes own/NAME.py and a notebook. Both run as they are, and only write a file below /var/lib/runbook/own on the
-    hosts. From then on, every rollout of all chapters includes a new chapter.
+    A notebook declares its steps in cells. A chapter and an operation also get a class, in own/NAME.py. Each runs as it
+    is, and only writes a file below /var/lib/runbook/own on the hosts. From then on, every rollout of all chapters
+    includes a new notebook or chapter.
     """
     from runbook._util.paths import upwards
     from runbook.run.notebooks import Notebook
     from runbook.run.workspace import scaffold
 
-    write = scaffold.chapter if kind == "chapter" else scaffold.operation
-    module, notebook = write(notebooks or upwards("notebooks"), name)
-    click.echo(f"created {os.path.relpath(module)} and {os.path.relpath(notebook)}")
-    if kind == "chapter":
-        click.echo(f"next: runbook plan SITE --chapters {Notebook(notebook).number}")
+    write = {"notebook": scaffold.notebook, "chapter": scaffold.chapter, "operation": scaffold.operation}[kind]
+    paths = write(notebooks or upwards("notebooks"), name)
+    click.echo(f"created {' and '.join(map(os.path.relpath, paths))}")
+    if kind != "operation":
+        click.echo(f"next: runbook plan SITE --chapters {Notebook(paths[-1]).number}")
     else:
         click.echo(f"next: runbook operate {name} SITE -p hosts=NAME --mode plan")

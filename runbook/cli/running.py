@@ -17,7 +17,7 @@ from click.core import ParameterSource
 
 from runbook._util import notify_syntax
 from runbook.cli import completion
-from runbook.cli.common import DIRECTORY, cell_timeout_option, combined, print_briefing, reason_option, record_to_follow
+from runbook.cli.common import DIRECTORY, cell_timeout_option, combined, print_briefing, reason_option
 from runbook.cli.gates import with_plan
 from runbook.cli.path_types import SIGNING_KEY
 from runbook.errors import COMMAND_LINE, ParameterError
@@ -186,12 +186,13 @@ class Invocation:
 
         Only a new run needs `site`, and raises UsageError without it. The others find it in their record.
         """
+        from runbook.run.references import find_to_follow
         from runbook.run.rollout import start
 
         if self.resume:
-            return start.resume(record_to_follow(self.resume), site, given, accept_changes=self.accept_changes)
+            return start.resume(find_to_follow(self.resume), site, given, accept_changes=self.accept_changes)
         if self.retry_failed:
-            return start.retry_failed(record_to_follow(self.retry_failed, given.get("outputs")), site, given)
+            return start.retry_failed(find_to_follow(self.retry_failed, given.get("outputs")), site, given)
         if "plan" in given:
             return start.apply_plan(site, given)
         if site is None:

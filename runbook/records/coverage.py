@@ -53,7 +53,7 @@ class Coverage:
     @classmethod
     def of(cls, history: History) -> Coverage:
         """Return the coverage of a whole record."""
-        options, selection = history.inputs.get("options") or {}, history.inputs.get("selection")
+        options, selection = history.options, history.inputs.get("selection")
         coverage = replace(cls.of_chapters(history.last_runs, options), rollout=bool(options))
         if any(chapter.run for chapter in history.chapters):
             coverage = replace(coverage, not_run=reruns.list_not_run(history.last_runs, history.chapters))

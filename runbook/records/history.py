@@ -278,7 +278,12 @@ class History:
 
     @property
     def options(self) -> Mapping[str, Any]:
-        """The options of the command (`RolloutRequest.recorded`); empty for chapters that were opened by hand."""
+        """The options of the command (`RolloutRequest.recorded`); empty for a run that no rollout has started."""
+        return {} if self.request.get("standalone") else self.request
+
+    @property
+    def request(self) -> Mapping[str, Any]:
+        """The same, or, since format 9, the options of the command that equals a notebook's standalone run."""
         return self.inputs.get("options") or {}
 
     @property

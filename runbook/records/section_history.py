@@ -193,6 +193,8 @@ class SectionHistory:
 
     def repeats(self, earlier: SectionHistory) -> bool:
         """Return whether this is another run of the same call. Records before format 4 know only number and title."""
+        if earlier.call and not earlier.number:  # an edit of a cell may change the title of its section
+            return (self.number, self.call) == ("", earlier.call)
         return (self.number, self.title) == (earlier.number, earlier.title) and earlier.call in ("", self.call)
 
     def settles(self, earlier: SectionHistory) -> bool:

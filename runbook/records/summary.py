@@ -15,6 +15,7 @@ from rich.text import Text
 
 from runbook._util.wording import chapter_heading
 from runbook.engine import outcomes
+from runbook.engine.modes import Mode
 from runbook.engine.outcomes import Outcome
 from runbook.engine.typed_events import (
     StepEvent,
@@ -36,7 +37,8 @@ class Summary:
 
     `commands` has a note on each command that the operator has run from a cell. `earlier` has the runs of sections
     that changed something or failed, and that a later run has replaced. `steps` are the results of all runs and of the
-    chapter's own rollback, in order. `warnings` name the restarts that it has left open.
+    chapter's own rollback, in order. `warnings` name the restarts that it has left open. `is_reviewable`: the
+    record has only this run, so the parameter `plan` can name it.
     """
 
     chapter: ChapterHistory
@@ -47,6 +49,7 @@ class Summary:
     earlier: Sequence[SectionHistory] = ()
     steps: Sequence[StepEvent] = ()
     warnings: Sequence[str] = ()
+    is_reviewable: bool = False
 
     COLUMNS: ClassVar = ("section", "title", "outcome", "steps", "checks", "seconds")
 
@@ -93,9 +96,13 @@ class Summary:
         failures = [line for run in self.earlier for line in run.describe_replaced_failures(())]
         commands = [f"⚠ {note}" for note in dict.fromkeys(self.commands)]
         tests = describe_active_checks([*self.earlier, *self.chapter.sections])
-        gates = map(str, expected_approvals(self.chapter.counted))
+        gates = list(map(str, expected_approvals(self.chapter.counted)))
         warnings = [f"⚠ {text}" for text in (*self.rollback.list_lines(), *self.warnings)]
-        return [*warnings, *failures, *self.limits(), *commands, *tests, *gates]
+        lines = [*warnings, *failures, *self.limits(), *commands, *tests, *gates]
+        has_work = self.outcome is Outcome.WOULD_CHANGE or (gates and not self.outcome.is_failure)
+        if self.is_reviewable and self.chapter.mode is Mode.PLAN and has_work:
+            lines.append(f"To apply this plan, run the notebook with mode apply and plan {self.directory}")
+        return lines
 
     def __rich__(self) -> Table:
         """Return the table of sections for a terminal, coloured by outcome, with `remarks` below it."""

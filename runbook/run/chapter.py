@@ -17,7 +17,7 @@ written to the journal in the run's *record*, a directory below `outputs/`.
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, ParamSpec, Self, TypeVar, cast
@@ -29,8 +29,10 @@ from runbook.engine.choices import Choices
 from runbook.engine.modes import Mode
 from runbook.errors import RENEW, ApplyFailed, CheckFailed, ParameterError, Problem
 from runbook.hosts.executions.execution import OWN_READING
+from runbook.run.launcher import Launcher
 from runbook.run.open_chapter import opening
 from runbook.run.open_chapter.calls import SectionMethod, describe_unknown_cell
+from runbook.run.open_chapter.inputs import refuse_ended_run
 from runbook.run.open_chapter.run import ChapterRun
 from runbook.site.arguments import NOTEBOOK, OperationArguments, validated
 from runbook.steps import api
@@ -127,6 +129,8 @@ class Chapter:
         mode: str = Mode.PLAN,
         *,
         active_checks: bool = False,
+        plan: str | Path | None = None,
+        approve: str | Sequence[str] | None = None,
         approve_all: bool | None = None,
         reason: str | float | None = None,
         **arguments: Any,
@@ -134,9 +138,10 @@ class Chapter:
         """Open the chapter on the site that a parameter file describes.
 
         In `notebooks/`, `site_file` may be relative to its parent. `mode` is `plan`, `apply` or `verify`.
-        `approve_all` approves all gates. `reason` is recorded, and approves nothing. `active_checks` allows
-        checks in `verify` mode to write something temporary (`may_act`), and makes an apply repeat its drills
-        (`repeats_drills`).
+        `plan` names the record of a reviewed plan, and `approve` some gates, as `--plan` and `--approve` do; in a
+        rollout, those options count instead. `approve_all` approves all gates. `reason` is recorded, and approves
+        nothing. `active_checks` allows checks in `verify` mode to write something temporary (`may_act`), and makes an
+        apply repeat its drills (`repeats_drills`).
         `arguments` are the parameters of an operation, as its class `Arguments` describes them.
 
         The environment variable RUNBOOK_RECORD names the record to continue. Without it a new record is begun in
@@ -144,25 +149,29 @@ class Chapter:
         unless the rollout that runs the chapter holds it.
 
         Raises ParameterError for a refused parameter file, a missing role, a secret that cannot be resolved, an invalid
-        mode, and, under papermill, a parameter that the notebook does not have; LockHeld and LockUnavailable, before
-        a record is begun; RecordError if the journal cannot be written; and what `examine_site` raises.
+        mode, a plan that does not fit, and, under papermill, a parameter that the notebook does not have; LockHeld and
+        LockUnavailable, before a record is begun; RecordError if the journal cannot be written; and what
+        `examine_site` raises.
         """
-        optional = {"approve_all": approve_all, "reason": reason}
+        optional = {"plan": plan, "approve": approve, "approve_all": approve_all, "reason": reason}
         given = {name: value for name, value in optional.items() if value is not None}
         arguments |= {name: value for name, value in given.items() if cls._has_argument(name)}
-        problems = opening.option_problems({name: value for name, value in given.items() if name not in arguments})
+        options = {name: value for name, value in given.items() if name not in arguments}
+        problems = opening.option_problems(options, mode)
         if "yes" in arguments:
             problems.append(Problem(NOTEBOOK, 0, "yes", "no such argument", f"pass approve_all, or {RENEW}"))
-        yes = approve_all is True and "approve_all" not in arguments
+        yes = options.get("approve_all") is True
         problems += cls._problems(mode, yes, active_checks, [*arguments, *given])
         if problems:
             raise ParameterError(problems)
-        site = opening.load_site(cls, site_file)
-        chapter = cls(site, Mode(mode), yes=yes, active_checks=active_checks)
+        refuse_ended_run()
+        launcher = Launcher.detect(is_page=cls.is_page).asked(cls.number, options, arguments)
+        inherited = launcher.inherited
+        site = opening.load_site(cls, inherited.get("site_file", site_file))
+        chapter = cls(site, Mode(mode), yes=yes, active_checks=inherited.get("active_checks", active_checks))
         chapter.reason = opening.reason_text(reason)
-        chapter._chapter_run.watch_inputs()
-        chapter._chapter_run.inherit_choices()
-        chapter.configure(**arguments)
+        chapter._chapter_run.launch(launcher)
+        chapter.configure(**{name: inherited.get(name, value) for name, value in arguments.items()})
         chapter._chapter_run.begin(chapter._observe)
         return chapter
 
@@ -175,6 +184,7 @@ class Chapter:
         Each call reads the hosts afresh, and closes its connections. It takes no lock, and records nothing. Other
         sections raise ChapterMisused. Raises ParameterError like `open`.
         """
+        refuse_ended_run()
         return cls(opening.load_site(cls, site_file), Mode.VERIFY)
 
     def finish(self) -> Summary:

@@ -3,7 +3,7 @@
 | started by | who runs the cells | terms and lock | after an error |
 | --- | --- | --- | --- |
 | a rollout | nbclient, in *batch* | from the `supervisor` | the chapter closes |
-| papermill | nbclient, in batch | its own | the chapter closes |
+| papermill | nbclient, in batch | its own, `standalone` | the chapter closes |
 | a person in JupyterLab | that person, *by hand* | its own | it stays open, and a cell can run again |
 | a program | there are no cells | its own | it stays open |
 
@@ -12,15 +12,19 @@ Any of them may open a *page*, which has actions in place of cells, and stays op
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass
-from typing import Self
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Self
 
 from runbook._util.interactive import is_interactive, is_kernel
 from runbook.engine.choices import Choices
 from runbook.engine.gates.request import GateAnswer, GateRequest
 from runbook.run.supervision import Supervisor, Terms
 from runbook.site import Site
+
+if TYPE_CHECKING:
+    from runbook.run.approvals.standalone import Standalone
 
 
 @dataclass(frozen=True)
@@ -31,11 +35,29 @@ class Launcher:
     is_kernel: bool = False
     is_by_hand: bool = False
     is_page: bool = False
+    standalone: Standalone | None = None
 
     @classmethod
     def detect(cls, *, is_page: bool) -> Self:
         """Return the launcher of this process. Call it in the cell that opens the chapter."""
         return cls(Supervisor.of_environment(), is_kernel(), is_interactive(), is_page)
+
+    def asked(self, number: str, options: Mapping[str, Any], arguments: Mapping[str, Any]) -> Self:
+        """Return it with the parameters that the chapter `number` is opened with. Raises what `Standalone.of` does.
+
+        A rollout has approvals of its own, and a page asks for every action.
+        """
+        if self.is_rollout or self.is_page:
+            return self
+        from runbook.run.approvals.standalone import Standalone
+
+        plan = str(options.get("plan", "")).strip()
+        return replace(self, standalone=Standalone.of(number, plan, options.get("approve"), arguments))
+
+    @property
+    def inherited(self) -> Mapping[str, Any]:
+        """The values that a reviewed plan has for the parameters that were not given."""
+        return self.standalone.inherited if self.standalone else {}
 
     @property
     def is_rollout(self) -> bool:
@@ -69,10 +91,18 @@ class Launcher:
 
     def fetch_choices(self, chapter: str) -> Choices:
         """Return the values that a reviewed plan or an earlier attempt has resolved for a chapter."""
-        return self.supervisor.choices(chapter) if self.supervisor else Choices()
+        if self.supervisor is not None:
+            return self.supervisor.choices(chapter)
+        plan = self.standalone and self.standalone.approving.plan
+        return Choices(plan.choices.get(chapter, {}), plan.name) if plan else Choices()
 
-    def fetch_terms(self, chapter: str, site: Site) -> Terms:
-        """Return a chapter's approvals and options. Raises RecordError if the input of its rollout was edited."""
+    def fetch_terms(self, chapter: str, site: Site, directory: Path) -> Terms:
+        """Return the approvals and options of a chapter whose record is in `directory`.
+
+        Raises RecordError if the input of its rollout was edited.
+        """
+        if self.standalone is not None:
+            return Terms(self.standalone.build_consent(directory))
         if self.supervisor is None:
             return Terms()
         terms = self.supervisor.terms(chapter)

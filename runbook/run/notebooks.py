@@ -9,30 +9,28 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
-
-from nbformat import NotebookNode
-from papermill.iorw import load_notebook_node
-from papermill.parameterize import parameterize_notebook
+from typing import TYPE_CHECKING, Any
 
 from runbook import own
 from runbook._util.hashing import file_sha256
-from runbook._util.numbering import is_chapter_number
 from runbook._util.paths import from_notebook
 from runbook.errors import COMMAND_LINE, RENEW, ParameterError, Problem
 from runbook.run import loaded
 from runbook.run.cells import outline
 from runbook.run.cells.parameter_cells import assignments
-from runbook.run.kernels import engine
 from runbook.site import Role, Site
 from runbook.site.digest import digest_in_effect
 from runbook.site.errors import did_you_mean
 from runbook.site.rollout_secrets import secret_references
 from runbook.site.values import shortened
 
+if TYPE_CHECKING:  # a chapter's kernel uses this module too, and need not import nbformat and papermill
+    from nbformat import NotebookNode
+
 KERNEL = "python3"
 ELSEWHERE = "change to your working directory, or name the directory of the notebooks with --notebooks"
 """The hint when there are no notebooks, as under cron."""
+_CHAPTER = "[0-9][0-9]_*.ipynb"
 APP_FILE = "app_files/"
 """The beginning of the name of an app's file among the `sources`."""
 
@@ -46,8 +44,12 @@ class Notebook:
     @property
     def number(self) -> str:
         """The number of the chapter in the 2016 guide: `1` for `01_zookeeper.ipynb`; for an operation, its name."""
-        prefix = self.path.name[:2]
-        return str(int(prefix)) if is_chapter_number(prefix) else self.path.stem
+        return str(int(self.path.name[:2])) if self.is_chapter else self.path.stem
+
+    @property
+    def is_chapter(self) -> bool:
+        """Whether its name makes it a part of every rollout."""
+        return self.path.match(_CHAPTER)
 
     @property
     def name(self) -> str:
@@ -57,8 +59,7 @@ class Notebook:
     @property
     def heading(self) -> str:
         """The first heading of its text; without one, its `name`."""
-        text = "\n".join(cell.source for cell in self._load_node().cells if cell.cell_type == "markdown")
-        match = re.search(r"^#+ +(.+)", text, re.MULTILINE)
+        match = re.search(r"^#+ +(.+)", "\n".join(outline.read_cells(self.path, "markdown")), re.MULTILINE)
         return match[1] if match else self.name
 
     @property
@@ -74,6 +75,8 @@ class Notebook:
     @property
     def defaults(self) -> dict[str, Any]:
         """The parameters that have a literal value in the notebook."""
+        from runbook.run.kernels import engine
+
         values = {}
         for name, value in assignments(engine.parameter_statements(self._load_node())):
             with suppress(ValueError):  # computed when the notebook runs
@@ -83,7 +86,7 @@ class Notebook:
     @property
     def code(self) -> str:
         """The text of its code cells."""
-        return "\n".join(cell.source for cell in self._load_node().cells if cell.cell_type == "code")
+        return "\n".join(outline.read_cells(self.path, "code"))
 
     @property
     def imports(self) -> list[tuple[str, str, str]]:
@@ -96,6 +99,8 @@ class Notebook:
         return self.path.is_file() and own.__name__.encode() in self.path.read_bytes()
 
     def _load_node(self) -> NotebookNode:
+        from papermill.iorw import load_notebook_node
+
         nb: NotebookNode = load_notebook_node(str(self.path))
         return nb
 
@@ -105,6 +110,10 @@ class Notebook:
         `optional` parameters are left out if the notebook does not have them, or `parameters` has. Raises
         ParameterError if the notebook lacks any of `parameters`.
         """
+        from papermill.parameterize import parameterize_notebook
+
+        from runbook.run.kernels import engine
+
         nb = self._load_node()
         nb.metadata.papermill["input_path"] = str(self.path)
         present = engine.parameters_of(nb)
@@ -122,7 +131,7 @@ class Notebook:
 
 def notebooks_in(directory: Path) -> tuple[Notebook, ...]:
     """Return the notebooks of all chapters in order. Raises ParameterError if another user owns one."""
-    paths = sorted(directory.glob("[0-9][0-9]_*.ipynb"))
+    paths = sorted(directory.glob(_CHAPTER))
     own.refuse_foreign(directory, paths)
     return tuple(map(Notebook, paths))
 

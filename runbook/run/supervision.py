@@ -49,7 +49,7 @@ class Terms:
     site_file, destinations: the real path of the parameter file, and the hash of where its `ssh.config` leads.
     own: the directory `own/`, if it is used. listed: the real paths of its files and of the `app_files`.
     shares_facts: whether the chapter uses the rollout's facts. active_checks: that option of the rollout.
-    rolls_back: False for `--no-rollback`.
+    rolls_back: False for `--no-rollback`. approves_all: `--yes`, for a notebook without the parameter `approve_all`.
     """
 
     consent: Consent = field(default_factory=Consent)
@@ -62,6 +62,7 @@ class Terms:
     shares_facts: bool = False
     active_checks: bool = False
     rolls_back: bool = True
+    approves_all: bool = False
 
     @classmethod
     def of(cls, site: Site, sources: Mapping[Path, str], own: Iterable[Path]) -> Terms:

@@ -59,6 +59,7 @@ class Approval:
     one too, except those in `one_person`.
     second: waits for the second person, and returns the name or None.
     count_tasks: returns the number of tasks by app, for the cost shown at a gate.
+    has_parameters: whether approvals come from the parameters of papermill, instead of a command's options.
     is_redundant: whether every service keeps its quorum during a rolling restart.
     refusals: if it is not None, the requests that were refused, by their `consequences`. They are not asked again.
     """
@@ -72,6 +73,7 @@ class Approval:
     terminal: Callable[[GateRequest, bool], GateAnswer] | None = None
     one_person: frozenset[str] = field(default=frozenset(), kw_only=True)
     count_tasks: Callable[[], Mapping[str, int]] = field(default=dict, repr=False, compare=False, kw_only=True)
+    has_parameters: bool = field(default=False, repr=False, compare=False, kw_only=True)
     is_redundant: bool = field(default=False, repr=False, compare=False, kw_only=True)
     refusals: dict[frozenset[str], GateRefused] | None = field(default=None, repr=False, compare=False, kw_only=True)
 
@@ -296,7 +298,10 @@ class Approval:
         lists = "approvals" if request.name in GATES else "both own_gates and approvals"
         add = f"add '{request.name}' to {lists} in the parameters"
         hint = f"run with --approve {request.name} or --yes, or {add},"
-        if self.require_reason:
+        if self.has_parameters:
+            reason = " -r reason TEXT" if self.require_reason else ""
+            hint = f"pass the record of a plan as -p plan RECORD, or run with -p approve {request.name}{reason},"
+        elif self.require_reason:
             hint = f"run with --approve {request.name} --reason TEXT, or {add}, with a reason,"
         return GateRefused("\n".join(lines), f"{hint} if you accept the consequences")
 

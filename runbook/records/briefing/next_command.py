@@ -14,10 +14,11 @@ from runbook.views.lines import Line
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
-    """Yield the next command after a plan with work or a verify with drift; none for a failed, open or manual run."""
+    """Yield the next command after a plan with work or a verify with drift; none unless a command can follow."""
     history = record.history
-    if not history.options or not history.closed or history.outcome.is_failure:
+    if "notebooks" not in history.request or not history.closed or history.outcome.is_failure:
         return
+    operation = history.request.get("operation")
     has_work = any(section.worst is Outcome.WOULD_CHANGE for _, section in record.sections)
     too_large = [step.step for _, section in record.sections for step in section.steps if step.lacks_room]
     if too_large:
@@ -25,7 +26,7 @@ def lines(record: ShownRecord) -> Iterator[Line]:
         again = f"Free resources or request fewer, then plan again: {record.command(Mode.PLAN)}"
         yield Line(again, style="bold", literal=True)
     elif history.mode is Mode.PLAN and (has_work or expected_gates(history.sections)):
-        command = f"operate {history.operation} --mode apply" if history.operation else "apply"
+        command = f"operate {operation} --mode apply" if operation else "apply"
         yield Line(f"To apply this plan: runbook {command} --plan {record.argument}", style="bold", literal=True)
-    elif history.mode is Mode.VERIFY and history.outcome is Outcome.DRIFT and not history.operation:
+    elif history.mode is Mode.VERIFY and history.outcome is Outcome.DRIFT and not operation:
         yield Line(f"To plan the repair: {record.command(Mode.PLAN)}", style="bold", literal=True)

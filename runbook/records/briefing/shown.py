@@ -88,7 +88,7 @@ class ShownRecord:
 
     def command(self, mode: Mode) -> str:
         """Return the command that runs the same chapters on the same hosts, in this mode."""
-        options = self.history.options
+        options = self.history.request
         words = [f"--{name} {shlex.quote(str(options[name]))}" for name in _SELECTION if options.get(name)]
         notebooks = options.get("notebooks")
         if notebooks and Path(notebooks).resolve() != upwards("notebooks").resolve():

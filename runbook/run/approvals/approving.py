@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import difflib
 import re
-from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -13,8 +12,6 @@ from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.site import GATES
 
 if TYPE_CHECKING:
-    from nbformat import NotebookNode
-
     from runbook.run.approvals.reviewed_plan import ReviewedPlan
 
 
@@ -38,12 +35,11 @@ class Approving:
         consequences, diffs = self.plan.consequences(chapter), self.plan.diffs(chapter)
         return Consent(frozenset(self.gates), self.plan.name, consequences, self.reason, diffs)
 
-    def validate(self, notebooks: Iterable[NotebookNode], own_gates: tuple[str, ...] = ()) -> None:
-        """Raise ParameterError for a name in `--approve` that is no gate of the runbook, a notebook or `own_gates`.
+    def validate(self, code: str, own_gates: tuple[str, ...] = ()) -> None:
+        """Raise ParameterError for a name in `--approve` that is no gate of the runbook, `code` or `own_gates`.
 
-        Nothing is checked if a notebook imports other code than the runbook's, which may have any gate.
+        `code` is that of the notebooks. Nothing is checked if it imports another package, which may have any gate.
         """
-        code = "\n".join(cell.source for nb in notebooks for cell in nb.cells if cell.cell_type == "code")
         if re.search(r"^\s*(from|import) (?!runbook\b(?!\.own\b))", code, re.MULTILINE):
             return
         notebook_gates = re.findall(r"""(?:gate=|ask\(|GateRequest\()\s*["']([^"']+)""", code)

@@ -14,6 +14,7 @@ from typing import Any, Self
 
 from runbook._util.hashing import file_sha256
 from runbook._util.interactive import operator
+from runbook._util.paths import upwards
 from runbook.engine.gates.request import DiffHashes
 from runbook.engine.modes import Mode
 from runbook.engine.typed_events import (
@@ -25,6 +26,8 @@ from runbook.records import record, verification
 from runbook.records.history import History
 from runbook.records.section_history import expected_gates
 from runbook.run import loaded
+from runbook.run.approvals import last_plan
+from runbook.run.references import find_to_follow
 from runbook.secrets import MASK
 from runbook.site import Site
 
@@ -56,16 +59,27 @@ class ReviewedPlan:
         if not verified.ok or not verified.closed:
             raise _build_plan_error(f"{directory}: {verified.verdict}", f"run: runbook record verify {directory}")
         history = record.history_of(directory)
-        if history.mode is not Mode.PLAN or not history.options:
+        if history.mode is not Mode.PLAN or not history.request:
             message = f"{directory} is not the record of a plan"
             raise _build_plan_error(message, "find the plan with: runbook record list")
         if history.outcome.is_failure:
             message = f"{directory}: the plan {history.outcome}, so it does not show all changes"
             raise _build_plan_error(message, f"fix the cause, {AGAIN}")
-        if MASK in str(history.arguments):
+        if MASK in str(history.request.get("parameters")):
             message = f"{directory}: a value of -p contained a secret, which the record does not keep"
             raise _build_plan_error(message, f"pass the secret in the environment, {AGAIN}")
         return cls(directory, history, expected_gates(history.sections))
+
+    @classmethod
+    def find(cls, reference: str, outputs: Path | None, *, site_named: bool) -> tuple[Self, str]:
+        """Load the plan that the value of `--plan` names. For `last`, also return a line that tells which it is.
+
+        Raises the errors of `of`, `find_to_follow` and `last_plan.require_plain`.
+        """
+        if reference != last_plan.LAST:
+            return cls.of(find_to_follow(reference, outputs)), ""
+        plan = cls.of(find_to_follow(last_plan.find(outputs or upwards("outputs")).name, outputs))
+        return plan, last_plan.require_plain(plan.directory, site_named=site_named)
 
     @classmethod
     def behind(cls, directory: Path, history: History) -> Self | None:
@@ -110,8 +124,11 @@ class ReviewedPlan:
         Raises ParameterError if `given` contradicts the plan in one of `FIXED`. Such an option may be omitted, except
         in a rollout that is `resumed`.
         """
-        planned = self.history.options
-        operation = self.history.operation
+        planned = self.history.request
+        operation = planned.get("operation")
+        if "notebooks" not in planned:
+            message = f"{self.name} is the plan of a notebook that is neither NN_NAME.ipynb nor in operations/"
+            raise _build_plan_error(message, f"run that notebook with mode apply and plan {self.name}")
         if given.get("operation") != operation:
             command = f"operate {operation}" if operation else "apply"
             raise _build_plan_error(f"{self.name} is a plan for `runbook {command}`", "apply it with that command")
@@ -126,24 +143,29 @@ class ReviewedPlan:
     def _build_conflict_error(self, name: str) -> ParameterError:
         """Return the error for an apply whose option `name` differs from that of the plan."""
         option = "-p" if name == "parameters" else f"--{name}"
-        if planned := self.history.options.get(name):
+        if planned := self.history.request.get(name):
             message = f"{self.name} was made with {option} {planned}"
         else:
             message = f"{self.name} was made without {option}"
         return _build_plan_error(message, f"remove {option}, or {AGAIN}")
 
     def refuse_changes(
-        self, sources: Mapping[str, Path], hashes: Mapping[str, str], further: Collection[str] = ()
+        self,
+        sources: Mapping[str, Path],
+        hashes: Mapping[str, str],
+        further: Collection[str] = (),
+        ignored: Collection[str] = (),
     ) -> None:
         """Raise ParameterError if an input file was changed, added or removed since the plan.
 
         `sources` and `hashes` have the current paths and hashes of the files, by name. `further` names the files that a
-        plan of an older release does not list; for such a plan they are not compared.
+        plan of an older release does not list; for such a plan they are not compared. The `ignored` never are.
         """
         if not self.history.inputs.get("route_hashes"):
             hashes = {name: digest for name, digest in hashes.items() if name not in further}
         planned = self.history.sources_in_effect
-        if changed := [name for name in {**planned, **hashes} if planned.get(name) != hashes.get(name)]:
+        names = (name for name in {**planned, **hashes} if name not in ignored)
+        if changed := [name for name in names if planned.get(name) != hashes.get(name)]:
             message = f"changed since the plan {self.name}"
             raise ParameterError(Problem(sources.get(name, Path(name)), 0, "", message, AGAIN) for name in changed)
 

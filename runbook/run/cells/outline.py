@@ -18,6 +18,7 @@ from typing import Any
 
 from runbook._util.paths import may_import_from_here
 from runbook.errors import RunbookError
+from runbook.run.cells.parameter_cells import INJECTED
 
 ATTRIBUTE = "section_number"
 """The attribute in which `@section` keeps the number of a method, or the function that returns it."""
@@ -66,6 +67,12 @@ def imports_of(notebook: Path) -> list[tuple[str, str, str]]:
     return [(node.module or "", alias.name, alias.asname or alias.name) for node in statements for alias in node.names]
 
 
+def read_cells(notebook: Path, kind: str) -> list[str]:
+    """Return the source of each `code` or `markdown` cell, without one that papermill has added."""
+    cells = (cell for cell in json.loads(notebook.read_bytes())["cells"] if cell["cell_type"] == kind)
+    return ["".join(cell["source"]) for cell in cells if INJECTED not in cell.get("metadata", {}).get("tags", ())]
+
+
 def _walk_code_cells(notebook: Path) -> Iterator[ast.AST]:
     """Yield the AST nodes of the code cells in order of evaluation, without the bodies of functions and classes."""
     from IPython.core.inputtransformer2 import TransformerManager  # a rollout without a range need not load IPython
@@ -76,13 +83,10 @@ def _walk_code_cells(notebook: Path) -> Iterator[ast.AST]:
                 yield from walk(child)
         yield node
 
-    for cell in json.loads(notebook.read_bytes())["cells"]:
-        if cell["cell_type"] == "code":
-            source = "".join(cell["source"])
-            if source.startswith("%%"):  # such as %%time, whose body is Python
-                source = source.partition("\n")[2]
-            with contextlib.suppress(SyntaxError):  # such a cell calls nothing
-                yield from walk(ast.parse(TransformerManager().transform_cell(source)))
+    for source in read_cells(notebook, "code"):
+        body = source.partition("\n")[2] if source.startswith("%%") else source  # that of %%time is Python
+        with contextlib.suppress(SyntaxError):  # such a cell calls nothing
+            yield from walk(ast.parse(TransformerManager().transform_cell(body)))
 
 
 def _find_declared_sections(kind: ast.ClassDef) -> dict[str, Callable[[ast.Call], str | None]]:

@@ -10,8 +10,23 @@ DEFAULTS, INJECTED = "parameters", "injected-parameters"
 """The tags of the two cells. papermill replaces the second whenever it is given parameters."""
 RECORD = "_runbook_record"
 """The variable that ties the parameters, and so the approvals, of a record's notebook to that record."""
-HARMLESS = {"mode": "plan", "yes": False, "approve_all": False, "active_checks": False, "reason": ""}
+HARMLESS = {
+    "mode": "plan",
+    "plan": "",
+    "approve": "",
+    "approve_all": False,
+    "yes": False,
+    "active_checks": False,
+    "reason": "",
+}
 """The defaults in a record's notebook, which apply if papermill runs it again. Older records have `yes`."""
+COMMON = frozenset({"site_file", *HARMLESS})
+"""The parameters that mean the same in every notebook."""
+
+
+def is_injected(source: str) -> bool:
+    """Return whether papermill has written a cell. A kernel gets no tags."""
+    return source.startswith("# Parameters\n")
 
 
 def end_approvals(notebook: Any, record: str) -> None:
@@ -46,6 +61,15 @@ def assignments(statements: Iterable[ast.stmt]) -> list[tuple[str, ast.expr]]:
             case ast.AnnAssign(target=ast.Name(id=name), value=ast.expr() as value):
                 assigned.append((name, value))
     return assigned
+
+
+def list_assigned(source: str) -> set[str]:
+    """Return the names that a cell assigns anywhere; none if it is no valid Python."""
+    try:
+        nodes = ast.walk(ast.parse(source))
+    except (SyntaxError, ValueError):
+        return set()
+    return {node.id for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)}
 
 
 def list_constants(source: str) -> set[str]:

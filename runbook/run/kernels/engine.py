@@ -24,6 +24,7 @@ from nbformat import NotebookNode
 
 from runbook._util.names import unknown
 from runbook.errors import ParameterError
+from runbook.run.cells.parameter_cells import list_assigned
 from runbook.run.kernels import papermill_hooks, provisioner
 from runbook.run.kernels.kernel import NotebookKernel
 
@@ -122,8 +123,7 @@ def parameter_statements(nb: NotebookNode) -> list[ast.stmt]:
 
 def parameters_of(nb: NotebookNode) -> frozenset[str]:
     """Return the names of the variables that are assigned in cells tagged `parameters`."""
-    nodes = [node for statement in parameter_statements(nb) for node in ast.walk(statement)]
-    return frozenset(node.id for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store))
+    return frozenset(name for cell in nb.cells if has_parameters(cell) for name in list_assigned(cell.source))
 
 
 def refuse_unknown(nb: NotebookNode, names: Iterable[str]) -> None:

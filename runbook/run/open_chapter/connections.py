@@ -63,6 +63,7 @@ def _build_approval(chapter: Chapter, hosts: Hosts, terms: Terms, launcher: Laun
     approval = replace(
         hosts.approval,
         consent=replace(terms.consent, reason=terms.consent.reason or chapter.reason),
+        has_parameters=launcher.is_batch and not launcher.is_rollout,
         terminal=launcher.find_terminal(terms),
         count_tasks=lambda: scheduler_of(hosts).count_tasks(),
     )

@@ -2,28 +2,22 @@
 
 from __future__ import annotations
 
-import copy
 import os
 import threading
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from IPython.core.getipython import get_ipython
-
 from runbook._util.interactive import is_batch, is_kernel
 from runbook.errors import OutdatedInput, ParameterError
 from runbook.records import record
 from runbook.run import loaded
-from runbook.run.cells import notebook_copy, parameter_cells
+from runbook.run.cells import namespace, notebook_copy, parameter_cells
 from runbook.run.kernels import stopping
 from runbook.site import Site
 from runbook.site.digest import digest_in_effect
 
 if TYPE_CHECKING:
     from runbook.run.chapter import Chapter
-
-_OF_ANY_NOTEBOOK = ("site_file", "mode", "approve_all", "active_checks", "reason")
-_PLAIN = (str, int, float, list, tuple, dict)
 
 
 def refuse_ended_run() -> None:
@@ -40,7 +34,7 @@ def _find_ended_record() -> str | None:
     """Return the name of the record to which this kernel's notebook belongs, unless the kernel continues it."""
     if not is_kernel():
         return None
-    bound: str | None = _read_namespace().get(parameter_cells.RECORD)
+    bound: str | None = namespace.read_all().get(parameter_cells.RECORD)
     if bound and bound != record.name_of(Path(os.environ.get(record.VARIABLE, os.sep))):
         return bound
     if is_batch() and stopping.has_waiting_launcher():  # papermill starts a kernel in its caller's directory
@@ -51,14 +45,9 @@ def _find_ended_record() -> str | None:
 
 def read_parameters(chapter: Chapter) -> dict[str, Any]:
     """Return the present values of the variables of a notebook that are parameters of its chapter."""
-    names = {*_OF_ANY_NOTEBOOK, *chapter.parameters, *chapter.Arguments.model_fields}
-    variables = _read_namespace().items()
-    return {name: copy.copy(value) for name, value in variables if name in names and isinstance(value, _PLAIN)}
-
-
-def _read_namespace() -> dict[str, Any]:
-    shell = get_ipython()
-    return dict(shell.user_ns) if shell else {}
+    names = {*parameter_cells.COMMON, *chapter.parameters, *chapter.Arguments.model_fields}
+    variables = namespace.select_plain(namespace.read_all()).items()
+    return {name: value for name, value in variables if name in names and value is not None}
 
 
 class Inputs:

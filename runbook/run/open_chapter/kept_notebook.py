@@ -130,7 +130,7 @@ class KeptNotebook:
         the harmless defaults are then repeated after them.
         """
         parameter_setters = [cell for cell in earlier if self._sets_parameters(cell)]
-        not_injected = [cell for cell in parameter_setters if not cell.source.startswith("# Parameters\n")]
+        not_injected = [cell for cell in parameter_setters if not parameter_cells.is_injected(cell.source)]
         fullest = max(
             reversed(not_injected), key=lambda cell: len(parameter_cells.list_constants(cell.source)), default=None
         )

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
-
-from IPython.core.getipython import get_ipython
+from typing import TYPE_CHECKING
 
 from runbook import output
 from runbook._util.interactive import is_interactive
@@ -14,7 +12,7 @@ from runbook._util.names import unknown
 from runbook._util.paths import from_notebook
 from runbook.engine.modes import Mode
 from runbook.errors import ParameterError, Problem
-from runbook.run.open_chapter.inputs import refuse_ended_run
+from runbook.run.cells import namespace
 from runbook.site import Site
 from runbook.site.arguments import NOTEBOOK
 from runbook.site.own import sections_of
@@ -23,13 +21,15 @@ from runbook.site.rollout_secrets import register_secrets
 if TYPE_CHECKING:
     from runbook.run.chapter import Chapter
 
+OPTIONS = ("plan", "approve", "approve_all", "reason")
+"""The parameters that a notebook may leave out."""
+
 
 def load_site(kind: type[Chapter], site_file: str | Path) -> Site:
     """Return the site of a parameter file, and mask all its secrets from now on.
 
-    Raises ParameterError if it lacks what this kind of chapter needs, and OutdatedInput in the notebook of a record.
+    Raises ParameterError if it lacks what this kind of chapter needs.
     """
-    refuse_ended_run()
     site = Site.load(from_notebook(site_file))
     if missing := site.lacking(kind.number, kind.needs):
         raise ParameterError(missing)
@@ -49,16 +49,35 @@ def notebook_problems(mode: object, active_checks: object, accepted: frozenset[s
     problems += _validate_boolean("active_checks", active_checks)
     if not is_interactive():
         problems += unknown(injected_names(), accepted, NOTEBOOK)
+        if mode == Mode.APPLY:  # a cell may read in another mode, but must change nothing in a plan
+            problems += compare_with_given("mode", mode)
     return problems
 
 
-def option_problems(options: Mapping[str, object]) -> list[Problem]:
-    """Return a problem for an invalid `approve_all` or `reason` among the options that were given."""
+def compare_with_given(name: str, passed: object) -> list[Problem]:
+    """Return a problem if a cell has passed on another value than papermill or the rollout has given the notebook."""
+    given = namespace.read_injected().get(name, passed)
+    if given == passed:
+        return []
+    message = f"the notebook was started with {given!r}, but its cell opens the run with {str(passed)!r}"
+    return [Problem(NOTEBOOK, 0, name, message, f"pass the parameter on: open(…, {name}={name})")]
+
+
+def option_problems(options: Mapping[str, object], mode: object) -> list[Problem]:
+    """Return a problem for each invalid value among the `OPTIONS` that were given."""
     problems = _validate_boolean("approve_all", options.get("approve_all", False))
-    reason = options.get("reason", "")
+    reason, plan, approve = (options.get(name, "") for name in ("reason", "plan", "approve"))
     if not _is_text(reason):
         hint = "put it in quotes; with papermill, pass it with -r instead of -p"
         problems.append(Problem(NOTEBOOK, 0, "reason", f"expected text, got {type(reason).__name__}", hint))
+    if not isinstance(approve, str | list | tuple):
+        hint = "name the gates, with commas between them; a plan lists them"
+        problems.append(Problem(NOTEBOOK, 0, "approve", f"expected the names of gates, got {approve!r}", hint))
+    if not isinstance(plan, str | Path) or (plan and not str(plan).strip()):
+        hint = "give its directory, or `last`"
+        problems.append(Problem(NOTEBOOK, 0, "plan", f"expected the record of a plan, got {plan!r}", hint))
+    elif plan and mode != Mode.APPLY:
+        problems.append(Problem(NOTEBOOK, 0, "plan", "needs mode apply", "set mode to apply, or leave plan empty"))
     return problems
 
 
@@ -87,21 +106,6 @@ def injected_names() -> list[str]:
     When a chapter is opened, the cells before it have only bound its parameters and imports. Any other plain value was
     injected by papermill, which only warns about parameters that a notebook does not have.
     """
-    values = _read_plain_values()
+    values = namespace.select_plain(namespace.read_all())
     # For `open`, None is the same as leaving these out. A YAML key without a value gives it.
-    absent = {name for name in ("approve_all", "reason") if values.get(name) is None}
-    return [name for name in values if name not in absent]
-
-
-def _read_plain_values() -> dict[str, Any]:
-    """Return the plain values in the namespace of the notebook, by their names."""
-    shell = get_ipython()
-    if shell is None:
-        return {}
-    return {
-        name: value
-        for name, value in shell.user_ns.items()
-        if isinstance(value, str | int | float | list | dict | tuple | None)
-        and name not in shell.user_ns_hidden
-        and not name.startswith("_")
-    }
+    return [name for name, value in values.items() if value is not None or name not in OPTIONS]

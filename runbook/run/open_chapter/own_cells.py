@@ -5,7 +5,8 @@ from __future__ import annotations
 import itertools
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from IPython.core.getipython import get_ipython
@@ -91,13 +92,26 @@ class OwnCells:
             parts = failure_parts(error, self._chapter.site, self._sections.started)
             emit_end(section, Outcome.FAILED, seconds, failure=parts)
 
-    def _begin_section(self) -> None:
+    @contextmanager
+    def titled(self, title: str) -> Iterator[SectionHistory]:
+        """Record the `with` block as a section of its own within the running cell, and yield its history."""
+        self.end_section()
+        section = self._begin_section(title)
+        try:
+            yield section
+        except BaseException as error:
+            self.end_section(error)
+            raise
+        self.end_section()
+
+    def _begin_section(self, title: str = TITLE) -> SectionHistory:
         """Start a section without a number for the current cell, add it to the chapter's log, and emit its start."""
         self._parts += 1
         self._began = time.monotonic()
-        self._running = SectionHistory("", TITLE, self._chapter.mode, call=f"cell {self._cell}, part {self._parts}")
+        self._running = SectionHistory("", title, self._chapter.mode, call=f"cell {self._cell}, part {self._parts}")
         self._sections.started.append(self._running)
-        events.emit(event="section_started", title=TITLE, call=self._running.call)
+        events.emit(event="section_started", title=title, call=self._running.call)
+        return self._running
 
     def _begin_cell(self, info: Any) -> None:
         """Call `on_cell`, reset the state of the previous cell, and store the id of the one that starts."""

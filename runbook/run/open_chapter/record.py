@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 import secrets
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from runbook import events, output
 from runbook._util.paths import upwards
@@ -45,10 +45,12 @@ class ChapterRecord:
     """Writes a chapter's events to the journal, and keeps the display of its rollout up to date.
 
     Creating it takes the lock, opens the record that RUNBOOK_RECORD names or else a new one, and subscribes `observe`
-    to all events. Raises LockHeld, LockUnavailable and RecordError.
+    to all events. A new record begins with `inputs`. Raises LockHeld, LockUnavailable and RecordError.
     """
 
-    def __init__(self, chapter: Chapter, launcher: Launcher, observe: Callable[[events.Event], None]) -> None:
+    def __init__(
+        self, chapter: Chapter, launcher: Launcher, observe: Callable[[events.Event], None], inputs: Mapping[str, Any]
+    ) -> None:
         output.keep_all()
         log = None if launcher.is_rollout else cell_log.start()
         self._is_by_hand = launcher.is_by_hand
@@ -69,10 +71,12 @@ class ChapterRecord:
             continued=continued,
             takes_lock=chapter.takes_lock,
             chapter=f"{chapter.number} {chapter.title}",
+            inputs=inputs,
         )
         self.directory = self._recording.directory
         self._notebook = KeptNotebook(chapter, log, self.directory, self._run) if log else None
-        if continued is None:
+        self.is_own = continued is None
+        if self.is_own:
             print(f"record: {self.directory}")
         self._channel = Channel.of_environment()
         self._has_begun_change = False

@@ -87,7 +87,7 @@ class ChapterRun:
         self.is_reading = False
         self.running_method: tuple[str, object] | None = None
         self.sections = SectionLog(chapter)
-        self._own_cells = OwnCells(chapter, self.sections)
+        self.own_cells = OwnCells(chapter, self.sections)
         self.itinerary = Itinerary(self.scope)
         self.values = StoredValues(chapter, self.scope)
         self.facts = FactKeeping(chapter, self.scope, expects_reads=expects_reads)
@@ -108,9 +108,19 @@ class ChapterRun:
         self._remembering = ExitStack()
         self._machines = Machines({host.name: host.roles for host in chapter.site.hosts}, chapter.site.mysql.host)
 
-    def inherit_choices(self) -> None:
-        """Set `chapter.choices` to the values that a reviewed plan or an earlier attempt has resolved."""
-        self.chapter.choices = self.launcher.fetch_choices(self.chapter.number)
+    def launch(self, launcher: Launcher) -> None:
+        """Take the scope and the choices that the launcher has fixed, and let cells refuse outdated input.
+
+        Call it as soon as the site is loaded.
+        """
+        self.launcher = launcher
+        self.chapter.choices = launcher.fetch_choices(self.chapter.number)
+        if launcher.standalone is not None and launcher.standalone.approving.plan is not None:
+            self.scope = launcher.standalone.find_scope()
+            self.itinerary = Itinerary(self.scope)
+        if launcher.watches_inputs:
+            self._inputs = Inputs(self.chapter, is_by_hand=launcher.is_by_hand)
+            self.own_cells.on_cell = self._inputs.begin_cell
 
     def begin(self, observe: Callable[[events.Event], None]) -> None:
         """Open the chapter: take the lock, record its start, and validate its prerequisites.
@@ -118,9 +128,10 @@ class ChapterRun:
         A chapter that is still open in this process is closed first. `observe` gets each event from now on. If the
         preparation fails, the chapter is closed, and the error is raised.
         """
+        inputs = self.launcher.standalone.describe(self.chapter) if self.launcher.standalone else {}
         if ChapterRun.open_chapter is not None:
             _close_without_raising(ChapterRun.open_chapter)
-        self._record = ChapterRecord(self.chapter, self.launcher, observe)
+        self._record = ChapterRecord(self.chapter, self.launcher, observe, inputs)
         self.chapter.directory = self._record.directory
         ChapterRun.open_chapter = self.chapter
         NamedHosts.of_open_chapter = self.scope.hosts
@@ -129,18 +140,12 @@ class ChapterRun:
         if self.launcher.is_batch:
             self._remembering.enter_context(silence.remembering())
         try:
-            self._own_cells.start_counting()
+            self.own_cells.start_counting()
             self._install_stop_guard()
             self._prepare_chapter()
         except Exception as error:
             self._close_as_failed(error)
             raise
-
-    def watch_inputs(self) -> None:
-        """Let the cells of a notebook refuse outdated input. Call it as soon as the site is loaded."""
-        if self.launcher.watches_inputs:
-            self._inputs = Inputs(self.chapter, is_by_hand=self.launcher.is_by_hand)
-            self._own_cells.on_cell = self._inputs.begin_cell
 
     def _install_stop_guard(self) -> None:
         """In the kernel of an apply, install signal handlers that let it end only at a safe point.
@@ -164,7 +169,8 @@ class ChapterRun:
         """
         self._record.note_missing_chapters()
         self._record.note_parameter_warnings()
-        self.terms = self.launcher.fetch_terms(self.chapter.number, self.chapter.site)
+        self.terms = self.launcher.fetch_terms(self.chapter.number, self.chapter.site, self.chapter.directory)
+        self.chapter.yes |= self.terms.approves_all
         self.facts.begin(self.launcher, self.terms)
         self.examine()
 
@@ -220,7 +226,7 @@ class ChapterRun:
         """Raise ChapterMisused if the chapter has closed. Before an own cell's first change, `refuse_outdated`."""
         if self._has_closed:
             self.refuse_closed()
-        is_own_cell = self._own_cells.is_counting and self.sections.running is None
+        is_own_cell = self.own_cells.is_counting and self.sections.running is None
         if is_own_cell and self._inputs is not None and not self._inputs.has_begun:
             self.refuse_outdated()
 
@@ -240,7 +246,7 @@ class ChapterRun:
 
     def _close_as_failed(self, error: Exception) -> None:
         """End the chapter for an error outside its sections: record why it has failed, and close it."""
-        self._own_cells.end_section(error)
+        self.own_cells.end_section(error)
         if isinstance(error, RunbookError):
             self._record.write_end(Outcome.FAILED, reason=str(error))
         self._is_finished = True
@@ -258,7 +264,7 @@ class ChapterRun:
         if stopping.is_requested():
             raise KeyboardInterrupt
         self.refuse_outdated()
-        self._own_cells.end_section()
+        self.own_cells.end_section()
         routes.use(self.reachable)
         section = SectionHistory(number, title, self.chapter.mode, call=call or self._name_block(number))
         self.itinerary.called.append(number)
@@ -304,7 +310,7 @@ class ChapterRun:
         if section is not None:
             self.sections.add(section, typed)
         else:
-            self._own_cells.add(typed)
+            self.own_cells.add(typed)
         if kind == "rollback":
             self.sections.note_rollback()
             if self._inputs is not None:
@@ -335,6 +341,7 @@ class ChapterRun:
         self.refuse_closed()
         has_refused = self._inputs is not None and self._inputs.has_refused
         summary = self._record_outcome(is_abandoned=has_refused)
+        summary = replace(summary, is_reviewable=self.launcher.standalone is not None and self._record.is_own)
         error = ending.find_error(self.chapter, summary)
         self._ending = error or summary
         if error is not None and self.launcher.is_by_hand:  # a traceback could show the table only as text
@@ -350,8 +357,8 @@ class ChapterRun:
 
         `is_abandoned`: the remaining cells cannot run any more, so untried files are rolled back in any case.
         """
-        self._own_cells.end_section()
-        self._own_cells.stop_counting()
+        self.own_cells.end_section()
+        self.own_cells.stop_counting()
         if is_abandoned:
             self._roll_back_untried_files()
         not_run = self.itinerary.not_run(self.chapter, self._record.list_completed())
@@ -386,7 +393,7 @@ class ChapterRun:
         self._may_leave_files = True
         if is_due and self._hosts is not None:
             title = f"files of chapter {self.chapter.number} whose restart did not follow"
-            is_shown = self.launcher.is_kernel and self._own_cells.is_in_cell
+            is_shown = self.launcher.is_kernel and self.own_cells.is_in_cell
             result = rolling_back.roll_back(self._hosts.take_back, title, is_shown=is_shown)
             self._rolled_back = list(map(StepEvent.of, result.rows()))
 
@@ -424,7 +431,7 @@ class ChapterRun:
             cleanup.callback(self.panels.close)
             if is_left:
                 self._ending = self._record_outcome(is_abandoned=True)
-            self._own_cells.stop_counting()
+            self.own_cells.stop_counting()
             self._roll_back_untried_files()
             if reason := self._find_interruption():
                 self._record.write_interruption(reason)
@@ -433,7 +440,7 @@ class ChapterRun:
         """Return whether a person ends the unfinished chapter between two cells, with no section cut short."""
         if self._is_finished or not self.launcher.may_be_left:
             return False
-        if self._own_cells.was_aborted or (self._guard is not None and self._guard.has_cut_cell):
+        if self.own_cells.was_aborted or (self._guard is not None and self._guard.has_cut_cell):
             return False
         return all(section.outcome is not Outcome.DIED for section in last_runs(self.sections.started))
 
@@ -442,12 +449,12 @@ class ChapterRun:
 
         Returns None if it finished, failed, was aborted, or reached the end of its notebook.
         """
-        if self._is_finished or self._own_cells.was_aborted or isinstance(sys.exception(), Aborted):
+        if self._is_finished or self.own_cells.was_aborted or isinstance(sys.exception(), Aborted):
             return None
         guard = self._guard
         if guard is not None and guard.has_cut_cell:
             return guard.reason
-        if self._own_cells.was_interrupted or isinstance(sys.exception(), KeyboardInterrupt):
+        if self.own_cells.was_interrupted or isinstance(sys.exception(), KeyboardInterrupt):
             if guard is not None and guard.reason:
                 return guard.reason
             return "interrupted by SIGINT"

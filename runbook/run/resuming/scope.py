@@ -22,7 +22,7 @@ from runbook.run.resuming.interval import Span, parts, select
 from runbook.site import Role, Site
 
 if TYPE_CHECKING:
-    from runbook.run.notebooks import Notebook  # imports papermill, which a starting kernel does not need
+    from runbook.run.notebooks import Notebook
 
 ALSO_CHANGED: Mapping[Role, tuple[Role, ...]] = {
     "zookeeper": ("mesos_master", "mesos_slave", "marathon"),  # /etc/mesos/zk
@@ -56,7 +56,7 @@ class Scope:
     attempt: the number of the attempt, from 1.
     completed, outcome: the sections of one chapter that are not run again, and the chapter's outcome so far.
     span: the part of one chapter that lies between `first` and `last`.
-    notebook: the number of the chapter, or the name of the operation, that the kernel runs.
+    notebook: the number of the chapter, or the name of the operation, that the kernel runs. heading: its notebook's.
     """
 
     first: str = ""
@@ -69,6 +69,7 @@ class Scope:
     outcome: Outcome = Outcome.SKIPPED
     span: Span | None = None
     notebook: str = ""
+    heading: str = ""
 
     @classmethod
     def of_options(cls, options: Mapping[str, Any]) -> Self:

@@ -20,8 +20,8 @@ from runbook import own
 from runbook.engine.modes import Mode
 from runbook.errors import ParameterError, Problem
 from runbook.events import Note
-from runbook.run import anchors, loaded, notebooks
-from runbook.run.approvals.last_plan import terminal_name
+from runbook.run import anchors, notebooks
+from runbook.run.approvals.inputs import HashedInputs
 from runbook.run.notebooks import Notebook
 from runbook.run.resuming.interval import Span
 from runbook.run.resuming.scope import Scope
@@ -29,7 +29,6 @@ from runbook.run.rollout import own_code
 from runbook.run.rollout.request import RolloutRequest
 from runbook.run.supervision import Terms
 from runbook.site import Site
-from runbook.site.digest import SUFFIXES
 from runbook.site.rollout_secrets import check_rollout_secrets, register_secrets
 
 
@@ -83,7 +82,11 @@ def prepare(request: RolloutRequest) -> Preparation:
     choice = _choose_notebooks(request, site)
     _validate_request(request, site, choice)
     register_secrets(site)
-    hashes, terms = _hash_sources(request, site, list(choice.spans))
+    selected = list(choice.spans)
+    hashed = HashedInputs.of(site, selected, request.parameters)
+    if request.approving.plan is not None:
+        hashed.refuse_changes(request.approving.plan)
+    files = {hashed.paths[name]: digest for name, digest in hashed.without_notebooks().digests.items()}
     # An anchor is the hash of an earlier record, kept in the cluster.
     differences = anchors.compare(site, request.outputs)
     mismatches = [Note.warning(text, at_once=request.mode is Mode.APPLY) for text in differences]
@@ -91,8 +94,8 @@ def prepare(request: RolloutRequest) -> Preparation:
         site=site,
         notebooks=choice.pending,
         scopes={notebook: _build_scope(request, notebook, choice.spans[notebook]) for notebook in choice.pending},
-        terms=terms,
-        inputs=_describe_inputs(request, site, choice, hashes),
+        terms=Terms.of(site, files, notebooks.own_directories(selected)),
+        inputs=_describe_inputs(request, choice, hashed),
         notes=[*mismatches, *_collect_notes(request, choice)],
     )
 
@@ -113,19 +116,14 @@ def _choose_notebooks(request: RolloutRequest, site: Site) -> _NotebookChoice:
         spans = request.scope.spans(present, resumed.notebooks(named) if resumed else named)
         unselected = [notebook for notebook in present if notebook not in spans]
 
-    values = {
-        "site_file": str(request.site_file),
-        "mode": request.mode.value,
-        "approve_all": request.yes,
-        **request.parameters,
-    }
+    values = {"site_file": str(request.site_file), "mode": request.mode.value, **request.parameters}
+    optional: dict[str, Any] = {"approve_all": request.yes, "active_checks": request.active_checks}
+    if request.approving.reason:
+        optional["reason"] = request.approving.reason
     idle, pending = {}, {}
     for notebook in spans:
         if resumed is not None and resumed.is_completed(notebook.number):
             continue
-        optional: dict[str, Any] = {"active_checks": request.active_checks}
-        if request.approving.reason:
-            optional["reason"] = request.approving.reason
         nb = notebook.prepare(values, optional)
         if problems := site.lacking(notebook.number, notebooks.needs(nb)):
             idle[notebook] = problems
@@ -145,61 +143,30 @@ def _validate_request(request: RolloutRequest, site: Site, choice: _NotebookChoi
         if choice.idle and (is_named or not choice.pending):
             raise ParameterError(itertools.chain.from_iterable(choice.idle.values()))
         request.scope.refuse_unconcerned(site, map(notebooks.needs, choice.pending.values()))
-    request.approving.validate(choice.pending.values(), site.own_gates)
+    request.approving.validate("\n".join(notebook.code for notebook in choice.pending), site.own_gates)
     check_rollout_secrets(site, (notebook.number for notebook in choice.pending))
     own_code.validate(site, choice.pending, request.parameters)
 
 
-def _hash_sources(request: RolloutRequest, site: Site, selected: Sequence[Notebook]) -> tuple[dict[str, Any], Terms]:
-    """Hash the input files of the run. Return the record's fields with the hashes, and the `Terms` for the kernels.
-
-    Raises ParameterError if the files or the SSH routes differ from those of the reviewed plan.
-    """
-    basic = notebooks.sources(request.site_file, selected, request.parameters, site.app_paths)
-    paths = basic | notebooks.further_sources(site, selected)
-    digests = notebooks.hashes_in_effect(paths)
-    plan = request.approving.plan
-    if plan is not None:
-        plan.refuse_changes(paths, digests, paths.keys() - basic.keys())
-        plan.refuse_other_routes(site)
-    read_by_kernels = {paths[name]: digest for name, digest in digests.items() if paths[name].suffix != ".ipynb"}
-    yaml_digests = {name: digest for name, digest in digests.items() if paths[name].suffix in SUFFIXES}
-    hashes = {"sources": digests | notebooks.hashes({name: paths[name] for name in yaml_digests})}
-    return {**hashes, "sources_in_effect": yaml_digests}, Terms.of(
-        site, read_by_kernels, notebooks.own_directories(selected)
-    )
-
-
 def _build_scope(request: RolloutRequest, notebook: Notebook, span: Span) -> Scope:
     """Return the sections and hosts to run in one notebook, adjusted for what an earlier attempt has completed."""
-    scope = replace(request.scope, span=span, notebook=notebook.number)
+    scope = replace(request.scope, span=span, notebook=notebook.number, heading=notebook.heading)
     return request.resumed.scope(scope, notebook.number) if request.resumed else scope
 
 
-def _describe_inputs(
-    request: RolloutRequest, site: Site, choice: _NotebookChoice, hashes: Mapping[str, Any]
-) -> dict[str, Any]:
+def _describe_inputs(request: RolloutRequest, choice: _NotebookChoice, hashed: HashedInputs) -> dict[str, Any]:
     """Return the fields of the journal entry that begins this attempt: its options, file hashes and chapters."""
-    inputs: dict[str, Any] = {
-        "site_file": str(request.site_file.absolute()),
-        "options": request.recorded(),
-        **hashes,
-        "route_hashes": loaded.route_hashes(site),
-        "terminal": terminal_name(),
-        "selection": {
-            "chapters": [notebook.number for notebook in choice.spans if notebook not in choice.idle],
-            "unselected": [notebook.number for notebook in choice.unselected],
-        },
+    inputs = hashed.describe(request.recorded(), request.approving.plan)
+    inputs["selection"] = {
+        "chapters": [notebook.number for notebook in choice.spans if notebook not in choice.idle],
+        "unselected": [notebook.number for notebook in choice.unselected],
     }
     if request.retried:
         inputs["retried"] = dict(request.retried)
     if request.fleet:
         inputs["fleet"] = dict(request.fleet)
-    if request.approving.plan is not None:
-        inputs["plan"] = request.approving.plan.link()
-        inputs["choices"] = request.approving.plan.choices  # for a later attempt, which may come without the plan
     if request.resumed is not None:
-        inputs |= request.resumed.entry(site)
+        inputs |= request.resumed.entry(hashed.site)
     return inputs
 
 

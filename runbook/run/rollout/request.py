@@ -164,6 +164,7 @@ class RolloutRequest:
             options["sequential"] = True
         if self.operation is not None:
             options["operation"] = self.operation
+        if self.operation is not None or self.parameters:
             options["parameters"] = dict(self.parameters)
         options["notebooks"] = str(self.notebooks.absolute())
         return options | self.scope.options()

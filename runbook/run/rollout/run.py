@@ -41,7 +41,7 @@ from runbook.run.approvals import terminal
 from runbook.run.approvals.plan_limit import current_limit
 from runbook.run.cells import parameter_cells
 from runbook.run.cells.masking import serialize
-from runbook.run.kernels.engine import RunbookEngine
+from runbook.run.kernels.engine import RunbookEngine, parameters_of
 from runbook.run.kernels.kernel import NotebookKernel
 from runbook.run.kernels.pulse import Pulse
 from runbook.run.notebooks import KERNEL, Notebook
@@ -186,6 +186,9 @@ class _Rollout:
         if self.request.approving.asked and terminal.is_present():
             person = terminal.Terminal(self.console, sys.stdin.fileno(), listener.paused, listener.pulse.beat)
 
+        notebooks = self.prepared.notebooks.items()
+        without_switch = {notebook.number for notebook, nb in notebooks if "approve_all" not in parameters_of(nb)}
+
         def hand_out_terms(chapter: str) -> Terms:
             """Mark a chapter as started in `lanes`, and return the approvals and options that apply to it."""
             self.lanes.opened(chapter)  # a kernel asks right after it has recorded the start of its chapter
@@ -199,6 +202,7 @@ class _Rollout:
                 active_checks=self.request.active_checks,
                 shares_facts=chapter in self._chapters_sharing_facts,
                 rolls_back=self.request.rolls_back,
+                approves_all=self.request.yes and chapter in without_switch,
             )
 
         def is_stopping() -> bool:

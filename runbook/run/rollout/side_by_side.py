@@ -32,7 +32,7 @@ SHIPPED = Path(__file__).parent.parent / "workspace" / "files" / "notebooks"
 ALONE = frozenset({"0"})
 """Chapter 0 measures the clocks and the free memory of the hosts, and records versions that later chapters refine."""
 _ONLY_SECTIONS = re.compile(
-    r"from runbook\.chapters import (\w+)\n+(\w+) = \1\.open\(site_file(?:, (\w+)=\3)*\)\n\2"
+    r"from runbook\.chapters import (\w+)\n+(\w+) = \1\.open\(\s*site_file(?:,\s+(\w+)=\3)*,?\s*\)\n\2"
     r"(?:\n\2\.\w+\((?:\w+=\d+)?\)"
     r"|\n(\w+) = \2\.\w+\(\)\n\4\n\4 and \4\.frame"
     r'(?:\.query\("[^"@]*"\)|\.eval\("[\w =*]*"\)|\.nlargest\(\d+, "[\w ()]*"\))+'

@@ -1,4 +1,4 @@
-"""`runbook new`: the module and the notebook of a user's own chapter or operation, as a start that works."""
+"""`runbook new`: a user's own notebook, chapter or operation, as a start that works."""
 
 from __future__ import annotations
 
@@ -25,9 +25,27 @@ NUMBERS = range(20, 100)
 _PARAMETERS = """\
 site_file: str = "parameters/lab.yml"  # The parameter file of the cluster.
 mode: str = "plan"  # plan shows the changes, apply makes them, and verify reports drift.
-approve_all: bool = False  # Approve every gate without asking.
+plan: str = ""  # The record of a reviewed plan, or last. The apply then does what that plan showed.
+approve: str = ""  # Gates to approve whatever their consequences, with commas between them.
 reason: str = ""  # Why you run this, for the record. It approves nothing."""
-_OPTIONS = "mode=mode, approve_all=approve_all, reason=reason"
+_OPTIONS = "mode=mode, plan=plan, approve=approve, reason=reason"
+
+
+def notebook(notebooks: Path, name: str) -> tuple[Path]:
+    """Write a notebook without a class, which runs after all chapters. Return its path. Raises as `chapter` does."""
+    names = _derive_names(notebooks, name)
+    number = _choose_number(notebooks)
+    directory = "/var/lib/runbook/own"
+    cells = (
+        _PARAMETERS,
+        f"from runbook import Directory, File, Runbook\n\nrun = Runbook.open(site_file, {_OPTIONS})",
+        f'run.apply([Directory("{directory}"), File("{directory}/{name}", "hello\\n")])',
+        "run.finish()",
+    )
+    path = notebooks / f"{number}_{name}.ipynb"
+    heading = f"# {number} · {names['title']}\n\nState what this procedure does, and why."
+    _write_files({path: _format_notebook(heading, cells)})
+    return (path,)
 
 
 def chapter(notebooks: Path, name: str) -> tuple[Path, Path]:
@@ -36,14 +54,7 @@ def chapter(notebooks: Path, name: str) -> tuple[Path, Path]:
     Raises, before anything is written, ParameterError for a name that is invalid or taken.
     """
     names = _derive_names(notebooks, name)
-    number = max([NUMBERS[0], *(int(notebook.number) + 1 for notebook in notebooks_in(notebooks))])
-    if number not in NUMBERS:
-        hint = (
-            f"in {notebooks}, rename {NUMBERS[-1]}_*.ipynb to a free lower number, and change the number in its module"
-        )
-        raise _build_name_error(
-            f"a new chapter needs a higher number than all others, and {NUMBERS[-1]} is taken", hint
-        )
+    number = _choose_number(notebooks)
     cells = (
         _PARAMETERS,
         f"from {own.__name__}.{name} import {names['kind']}\n\n"
@@ -73,6 +84,16 @@ def operation(notebooks: Path, name: str) -> tuple[Path, Path]:
     )
 
 
+def _choose_number(notebooks: Path) -> int:
+    """Return the number that follows those of all chapters. Raises ParameterError if none is left."""
+    number = max([NUMBERS[0], *(int(present.number) + 1 for present in notebooks_in(notebooks))])
+    if number not in NUMBERS:
+        last = NUMBERS[-1]
+        hint = f"in {notebooks}, rename {last}_*.ipynb to a free lower number, and change the number in its module"
+        raise _build_name_error(f"a new chapter needs a higher number than all others, and {last} is taken", hint)
+    return number
+
+
 def _derive_names(notebooks: Path, name: str) -> dict[str, str]:
     """Validate `name`, and return the names of module, class, title and gate. Raises ParameterError."""
     if not notebooks.is_dir():
@@ -100,29 +121,39 @@ def _write_module_and_notebook(
 ) -> tuple[Path, Path]:
     """Write the module from `template`, and the notebook at `path`. Return both paths; refuse if one exists."""
     module = own.beside(notebooks) / f"{names['name']}.py"
-    if taken := next((file for file in (module, path) if file.exists()), None):
-        raise _build_name_error(f"{taken} exists", "choose another name")
     source = jinja2.Template(
         (TEMPLATES / f"{template}.py.j2").read_text("utf-8"),
         undefined=jinja2.StrictUndefined,
         keep_trailing_newline=True,
     ).render(names, notebook=Path(os.path.abspath(path)).relative_to(module.parents[1]).as_posix())
+    _write_files({module: source, path: _format_notebook(heading, cells)})
+    return module, path
+
+
+def _format_notebook(heading: str, cells: Sequence[str]) -> str:
+    """Return the text of a notebook whose first code cell has the parameters."""
     parameters = new_code_cell(cells[0], metadata={"tags": ["parameters"]})
-    notebook = new_notebook(
+    written = new_notebook(
         cells=[new_markdown_cell(heading), parameters, *map(new_code_cell, cells[1:])],
         metadata={"kernelspec": {"name": KERNEL, "display_name": "Python 3", "language": "python"}},
     )
+    return f"{nbformat.writes(written)}\n"
+
+
+def _write_files(texts: Mapping[Path, str]) -> None:
+    """Create all of these files, or none. Raises ParameterError if one exists, and RunbookError."""
+    if taken := next(filter(Path.exists, texts), None):
+        raise _build_name_error(f"{taken} exists", "choose another name")
     try:
-        for file, text in ((module, source), (path, f"{nbformat.writes(notebook)}\n")):
+        for file, text in texts.items():
             file.parent.mkdir(exist_ok=True)
             file.write_text(text, encoding="utf-8")
     except OSError as error:
-        if module.is_file():
-            module.unlink()
+        for written in filter(Path.is_file, texts):
+            written.unlink()
         raise RunbookError(
             f"{file}: cannot be written: {error.strerror}", f"check the permissions and the free space of {file.parent}"
         ) from error
-    return module, path
 
 
 def _build_name_error(message: str, hint: str) -> ParameterError:

@@ -1,0 +1,163 @@
+"""`Runbook`: a notebook of the user's own, whose cells declare steps. It needs no class."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Self, cast
+
+from IPython.core.getipython import get_ipython
+from IPython.display import display
+
+from runbook._util.interactive import is_kernel
+from runbook._util.wording import first
+from runbook.engine.checks import CheckOutcome
+from runbook.engine.modes import Mode
+from runbook.engine.own_commands import hosts_named
+from runbook.engine.results import ApplyResult
+from runbook.engine.step import FactStep
+from runbook.errors import ParameterError
+from runbook.run.cells import namespace, notebook_copy
+from runbook.run.cells.parameter_cells import COMMON
+from runbook.run.chapter import Chapter
+from runbook.run.live.view import LiveView
+from runbook.run.notebooks import Notebook
+from runbook.run.open_chapter.opening import compare_with_given
+from runbook.run.resuming.scope import Scope
+from runbook.site.arguments import NOTEBOOK
+
+if TYPE_CHECKING:
+    from runbook.engine.hosts import Hosts, Steps
+    from runbook.site import HostParameters
+
+
+class Runbook(Chapter):
+    """A procedure with the modes, lock, gates, guards, rollback and record of a chapter.
+
+        run = Runbook.open(site_file, mode=mode, plan=plan)
+        run.apply([Sysctl("vm.swappiness", 10)], hosts="mesos_slave")
+        run.finish()
+
+    Its number and title are those of its notebook. Saved as `notebooks/20_NAME.ipynb`, it is a part of every rollout.
+    """
+
+    number, title = "notebook", "Own notebook"
+
+    @classmethod
+    def open(cls, site_file: str | Path, mode: str = Mode.PLAN, **options: Any) -> Self:
+        """Begin a run on the site of a parameter file. See `Chapter.open` for the options and the errors.
+
+        Any other variable that the notebook has set before is a parameter of its own.
+        """
+        if problems := compare_with_given("site_file", str(site_file)) + compare_with_given("mode", mode):
+            raise ParameterError(problems)
+        attributes = {
+            **_identify_notebook(),
+            "parameters": cls.parameters | (namespace.list_declared() - COMMON),
+            "__module__": "__main__",  # its code is the user's
+        }
+        kind = cast(type[Self], type(cls.__name__, (cls,), attributes))
+        return super(Runbook, kind).open(site_file, mode, **options)
+
+    def apply(self, steps: Steps | FactStep, hosts: str | Iterable[str] = (), *, name: str = "") -> ApplyResult:
+        """Bring hosts to the desired state, all at once, and show the results. Only mode `apply` changes anything.
+
+        `steps` may be a function that returns those of a host. `hosts` names hosts or roles; the default is all.
+        `name` is the title in the record. A daemon of the cluster is restarted on one host at a time, with its guards.
+        Raises ParameterError for an unknown host or anything but steps, and what `Hosts.apply` raises.
+        """
+        return self._run_steps(steps, hosts, name, lambda chosen, listed, title: chosen.apply(listed, title))
+
+    def rolling(
+        self,
+        steps: Steps | FactStep,
+        hosts: str | Iterable[str] = (),
+        *,
+        until: str,
+        patience: float = 60.0,
+        name: str = "",
+    ) -> ApplyResult:
+        """Do the same on one host after the other, for a service of your own.
+
+        `until` is a sh text that only reads, and succeeds on a healthy host. If it still fails `patience` seconds after
+        a restart, the host is rolled back, and the others are not changed.
+        """
+        if not isinstance(until, str) or not until.strip():
+            hint = 'for instance until="curl -fs localhost:8080/health"'
+            raise ParameterError.of(NOTEBOOK, "until", f"expected a command, got {until!r}", hint)
+
+        def is_healthy(host: HostParameters) -> CheckOutcome:
+            output = self.hosts().only(host.name).run(until)[host.name]
+            return CheckOutcome(output.ok, f"`{until}` " + ("succeeds" if output.ok else f"fails: {output.failure()}"))
+
+        def call(chosen: Hosts, listed: Steps, title: str) -> ApplyResult:
+            return chosen.rolling(listed, until=is_healthy, patience=patience, name=title)
+
+        return self._run_steps(steps, hosts, name, call)
+
+    def _run_steps(
+        self,
+        steps: Steps | FactStep,
+        hosts: str | Iterable[str],
+        name: str,
+        call: Callable[[Hosts, Steps, str], ApplyResult],
+    ) -> ApplyResult:
+        """Validate the arguments, run `call` as a section of the running cell, and display its result there."""
+        run = self._chapter_run
+        run.refuse_closed()
+        chosen = self.hosts().only(*hosts_named(self.site, hosts))
+        by_host = {host.name: _list_steps(steps(host) if callable(steps) else steps) for host in chosen}
+        labels = dict.fromkeys(step.label for listed in by_host.values() for step in listed)
+        title = name or first(list(labels), 3) or "no steps"
+        with run.own_cells.titled(title) as section, LiveView(self.mode, section.executions) as view:
+            result = view.returns(run.diagnosis.call("", lambda: call(chosen, lambda host: by_host[host.name], title)))
+        return _ShownResult.show(result) if is_kernel() else result
+
+
+def _identify_notebook() -> dict[str, str]:
+    """Return the `number` and the `title` of the notebook that runs; neither in a program."""
+    scope = Scope.of_environment()
+    if scope.notebook:
+        number, heading = scope.notebook, scope.heading
+    elif path := notebook_copy.find_running():
+        notebook = Notebook(path)
+        number, heading = notebook.number, notebook.heading
+        if not notebook.is_chapter and path.parent.name != "operations":
+            number = "notebook_" + re.sub(r"\W+", "_", path.stem)  # no chapter or operation has such a name
+    else:
+        return {}
+    return {"number": number, "title": re.sub(rf"^0?{re.escape(number)}\b[ ·.:]*", "", heading).strip() or heading}
+
+
+def _list_steps(steps: object) -> list[FactStep]:
+    """Return one step, or several, as a list. Raises ParameterError for anything else."""
+    listed: list[Any] = list(steps) if isinstance(steps, Iterable) and not isinstance(steps, str) else [steps]
+    for step in listed:
+        if not isinstance(step, FactStep):
+            hint = "pass steps, such as [File(PATH, TEXT)]; `run_command` runs a command"
+            raise ParameterError.of(NOTEBOOK, "steps", f"expected a step, got {type(step).__name__}", hint)
+    return listed
+
+
+@dataclass(frozen=True, repr=False)
+class _ShownResult(ApplyResult):
+    """A result that its cell has displayed. A cell shows only its last value, and a plan must hide no change."""
+
+    cell: int = 0
+
+    @classmethod
+    def show(cls, result: ApplyResult) -> Self:
+        """Display a result in the running cell, and return it."""
+        display(result)
+        return cls(result.name, result.mode, result.results, _count_cells(), addresses=result.addresses)
+
+    def _ipython_display_(self) -> None:
+        if self.cell != _count_cells():
+            display(ApplyResult(self.name, self.mode, self.results, addresses=self.addresses))
+
+
+def _count_cells() -> int:
+    shell = get_ipython()
+    return shell.execution_count if shell else 0

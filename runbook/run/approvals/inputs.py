@@ -1,0 +1,63 @@
+"""Hash the input files of a run, and compare them with those of its reviewed plan."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Self
+
+from runbook.run import loaded, notebooks
+from runbook.run.approvals.last_plan import terminal_name
+from runbook.site import Site
+from runbook.site.digest import SUFFIXES
+
+if TYPE_CHECKING:
+    from runbook.run.approvals.reviewed_plan import ReviewedPlan
+
+
+@dataclass(frozen=True)
+class HashedInputs:
+    """The files that determine what a run does on a site, by their names in its record.
+
+    `further` names those that the plan of an older release does not list.
+    """
+
+    site: Site
+    paths: Mapping[str, Path]
+    digests: Mapping[str, str]
+    further: frozenset[str]
+
+    @classmethod
+    def of(cls, site: Site, selected: Sequence[notebooks.Notebook], parameters: Mapping[str, Any]) -> Self:
+        """Hash the files of a run of these notebooks. `parameters` are those of an operation."""
+        basic = notebooks.sources(site.file, selected, parameters, site.app_paths)
+        paths = basic | notebooks.further_sources(site, selected)
+        return cls(site, paths, notebooks.hashes_in_effect(paths), frozenset(paths.keys() - basic.keys()))
+
+    def without_notebooks(self) -> Self:
+        """Return the other files."""
+        digests = {name: digest for name, digest in self.digests.items() if not name.endswith(".ipynb")}
+        return replace(self, digests=digests)
+
+    def refuse_changes(self, plan: ReviewedPlan, *, ignored: frozenset[str] = frozenset()) -> None:
+        """Raise ParameterError if the SSH routes, or files other than the `ignored`, differ from those of a plan."""
+        if not any(name.endswith(".ipynb") for name in plan.history.sources_in_effect):  # a person ran its cells
+            ignored |= {name for name in self.digests if name.endswith(".ipynb")}
+        plan.refuse_changes(self.paths, self.digests, self.further, ignored)
+        plan.refuse_other_routes(self.site)
+
+    def describe(self, options: Mapping[str, Any], plan: ReviewedPlan | None) -> dict[str, Any]:
+        """Return the fields for the journal entry that begins a run with these `options`."""
+        in_effect = {name: digest for name, digest in self.digests.items() if self.paths[name].suffix in SUFFIXES}
+        fields = {
+            "site_file": str(self.site.file.absolute()),
+            "options": options,
+            "sources": {**self.digests, **notebooks.hashes({name: self.paths[name] for name in in_effect})},
+            "sources_in_effect": in_effect,
+            "route_hashes": loaded.route_hashes(self.site),
+            "terminal": terminal_name(),
+        }
+        if plan is not None:  # the choices are for a later attempt, which may come without the plan
+            fields |= {"plan": plan.link(), "choices": plan.choices}
+        return fields
