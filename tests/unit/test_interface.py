@@ -23,8 +23,10 @@ from tests.support.hosts.local import write_program
 from tests.support.hosts.loopback import Fleet
 from tests.support.running.own_directory import DOCS, blocks, write_site
 
-EXAMPLES = blocks(DOCS / "how-to/add-a-step.md", "python")[2:]
+EXAMPLES = blocks(DOCS / "how-to/add-a-step.md", "python")[3:]
 """The examples of the public interface. tests/unit/test_own.py runs the step and the chapter before them."""
+NOTEBOOK = blocks(DOCS / "how-to/add-a-step.md", "python")[0]
+"""tests/lab/test_own_procedure.py runs it."""
 
 
 @pytest.fixture
@@ -45,7 +47,7 @@ def test_import_loads_and_patches_nothing() -> None:
 
 
 def test_every_name_is_used_in_an_example() -> None:
-    code = re.sub(r"(?m)^from .*$", "", "\n".join(EXAMPLES))
+    code = re.sub(r"(?m)^from .*$", "", "\n".join([NOTEBOOK, *EXAMPLES]))
     assert [name for name in runbook.__all__ if not re.search(rf"\b{name}\b", code)] == []
     assert all(getattr(runbook, name) for name in runbook.__all__)
     assert set(runbook.__all__) <= set(dir(runbook))

@@ -57,11 +57,11 @@ def test_guides_work(fleet: Fleet) -> None:
     guide, home = DOCS / "how-to/add-a-step.md", fleet["node1"].home
     (home / "swappiness").write_text("60\n")
     write_program(home / "bin", "sysctl", 'case $1 in (-n) cat swappiness;; (*) echo "${3#*=}" > swappiness;; esac')
-    start, apply, operation = (block.splitlines() for block in blocks(guide, "sh"))
+    _, start, apply, operation = (block.splitlines() for block in blocks(guide, "sh"))
     for command in start:
         run(command)
     (home / "vm").symlink_to(home)
-    step, chapter, *_ = blocks(guide, "python")
+    _, step, chapter, *_ = blocks(guide, "python")
     Path("own/kernel.py").write_text(step.replace("/proc/sys", str(home)))
     Path("own/tuning.py").write_text(chapter + STATE_AT_HOME)
     write_site(fleet, SITE, blocks(guide, "yaml")[0])
@@ -88,6 +88,15 @@ def test_new_chapter_applies_and_its_hint_approves_its_gate(fleet: Fleet, monkey
     monkeypatch.chdir(fleet["node1"].home.anchor)  # the modules are found beside the notebooks
     run(f"rollout {top / SITE} --mode apply --notebooks {top}/notebooks --outputs {top}/outputs")
     assert file.read_text() == "it's new\n"
+
+
+def test_a_new_notebook_is_planned_with_the_chapters(directory: Path) -> None:
+    assert "--chapters 20" in run("new notebook clean_up").output
+    planned = run(f"plan {SITE}")
+
+    assert "/var/lib/runbook/own/clean_up" in planned.output
+    assert "runbook apply --plan" in planned.output
+    assert not Path("own").exists()
 
 
 def test_a_chapter_may_have_the_name_of_a_fact(directory: Path) -> None:
