@@ -3,6 +3,7 @@
 Inside the process of a chapter:
 
 chapter, launcher  what a notebook calls, and who has started it
+standalone         its approvals, if no rollout has
 open_chapter/      the record, sections, errors and end of that chapter
 live/              its results and panels in JupyterLab, while it runs
 
@@ -21,5 +22,7 @@ recording, locks/  a record while it is written; one `apply` of a cluster at a t
 supervision        how a kernel asks its rollout; `shared_facts` uses that
 approvals/         how gates are answered, and reviewed plans
 resuming/          the chosen sections and hosts, and what an earlier attempt completed
-loaded, anchors    the hashes of the input, and those of closed records
+hashed_inputs      the files on which a run and its plan depend; `loaded` finds some
+anchors            the hashes of closed records
+references         the record that an option names
 """

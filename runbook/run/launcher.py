@@ -24,7 +24,7 @@ from runbook.run.supervision import Supervisor, Terms
 from runbook.site import Site
 
 if TYPE_CHECKING:
-    from runbook.run.approvals.standalone import Standalone
+    from runbook.run.standalone import Standalone
 
 
 @dataclass(frozen=True)
@@ -49,7 +49,7 @@ class Launcher:
         """
         if self.is_rollout or self.is_page:
             return self
-        from runbook.run.approvals.standalone import Standalone
+        from runbook.run.standalone import Standalone
 
         plan = str(options.get("plan", "")).strip()
         return replace(self, standalone=Standalone.of(number, plan, options.get("approve"), arguments))

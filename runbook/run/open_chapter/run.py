@@ -128,7 +128,9 @@ class ChapterRun:
         A chapter that is still open in this process is closed first. `observe` gets each event from now on. If the
         preparation fails, the chapter is closed, and the error is raised.
         """
-        inputs = self.launcher.standalone.describe(self.chapter) if self.launcher.standalone else {}
+        chapter, inputs = self.chapter, {}
+        if standalone := self.launcher.standalone:
+            inputs = standalone.describe(chapter.site, yes=chapter.yes, active_checks=chapter.active_checks)
         if ChapterRun.open_chapter is not None:
             _close_without_raising(ChapterRun.open_chapter)
         self._record = ChapterRecord(self.chapter, self.launcher, observe, inputs)

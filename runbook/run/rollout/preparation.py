@@ -21,7 +21,7 @@ from runbook.engine.modes import Mode
 from runbook.errors import ParameterError, Problem
 from runbook.events import Note
 from runbook.run import anchors, notebooks
-from runbook.run.approvals.inputs import HashedInputs
+from runbook.run.hashed_inputs import HashedInputs
 from runbook.run.notebooks import Notebook
 from runbook.run.resuming.interval import Span
 from runbook.run.resuming.scope import Scope

@@ -158,7 +158,7 @@ def test_a_person_applies_a_plan_of_the_terminal(shop):
 def test_a_plan_is_refused_after_an_edit(shop, edited):
     _, plan = papermill(shop, "plan")
     path = shop.directory / edited
-    path.write_text(path.read_text().replace('"docker"\n', '"docker", "mesos_slave"\n').replace("touch", "touch  "))
+    path.write_text(path.read_text().replace('"mine"', '"ours"').replace("touch", "touch  "))
 
     assert papermill(shop, "apply", plan=plan) == (1, None)
     assert f"{path.name}: changed since the plan" in shop.log.read_text()

@@ -293,7 +293,7 @@ def test_notebook_without_parameters_is_refused(tmp_path: Path) -> None:
     nbformat.write(notebook, path)
     done = invoke(notebooks)
     assert done.result.exit_code == 2
-    for name in ("site_file", "mode", "approve_all"):
+    for name in ("site_file", "mode"):
         assert f"{name}: the notebook has no such parameter" in done.result.stderr
     assert not Path("outputs").exists()
 

@@ -16,18 +16,18 @@ from runbook._util.interactive import is_batch
 from runbook._util.paths import from_notebook
 from runbook.errors import COMMAND_LINE, ParameterError
 from runbook.run.approvals.approving import NOTHING, Approving
-from runbook.run.approvals.inputs import HashedInputs
 from runbook.run.approvals.plan_limit import current_limit
 from runbook.run.approvals.reviewed_plan import AGAIN, ReviewedPlan
 from runbook.run.cells import namespace, notebook_copy
 from runbook.run.cells.parameter_cells import COMMON
+from runbook.run.hashed_inputs import HashedInputs
 from runbook.run.notebooks import Notebook, notebooks_in
 from runbook.run.resuming.scope import EVERYTHING, Scope
 from runbook.site.arguments import NOTEBOOK, names_in
 
 if TYPE_CHECKING:
     from runbook.engine.gates.consent import Consent
-    from runbook.run.chapter import Chapter
+    from runbook.site import Site
 
 
 @dataclass(frozen=True)
@@ -94,22 +94,22 @@ class Standalone:
         spans = scope.spans(notebooks_in(Path(request["notebooks"])))
         return replace(scope, span=next(span for notebook, span in spans.items() if notebook.number == self.number))
 
-    def describe(self, chapter: Chapter) -> dict[str, Any]:
-        """Hash the chapter's input files, and return the fields for the first entry of its record.
+    def describe(self, site: Site, *, yes: bool, active_checks: bool) -> dict[str, Any]:
+        """Hash the run's input files, and return the fields for the first entry of its record.
 
         Raises ParameterError for an unknown gate, and for files or routes that have changed since the plan.
         """
         plan = self.approving.plan
         parameters = {**self.parameters, **{name: self.inherited[name] for name in self.inherited.keys() - COMMON}}
-        hashed = HashedInputs.of(chapter.site, [self.notebook] if self.notebook else [], parameters)
+        hashed = HashedInputs.of(site, [self.notebook] if self.notebook else [], parameters)
         if not is_batch():  # JupyterLab saves the outputs and each edit of `mode` in the file
             hashed = hashed.without_notebooks()
         with _naming_parameters():
             if self.notebook is not None:
-                self.approving.validate(self.notebook.code, chapter.site.own_gates)
+                self.approving.validate(self.notebook.code, site.own_gates)
             if plan is not None:
                 hashed.refuse_changes(plan, ignored=self._list_unrelated_sources(plan, hashed))
-        options: dict[str, Any] = {"standalone": True, "yes": chapter.yes, "active_checks": chapter.active_checks}
+        options: dict[str, Any] = {"standalone": True, "yes": yes, "active_checks": active_checks}
         options |= {**self.approving.options(), **self._locate_notebook(), **self.find_scope().options()}
         if parameters or "operation" in options:
             options["parameters"] = parameters
