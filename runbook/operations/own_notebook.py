@@ -19,9 +19,9 @@ from runbook.engine.own_commands import hosts_named
 from runbook.engine.results import ApplyResult
 from runbook.engine.step import FactStep
 from runbook.errors import ParameterError
+from runbook.operations.investigate.readings import Readings
 from runbook.run.cells import namespace, notebook_copy
 from runbook.run.cells.parameter_cells import COMMON
-from runbook.run.chapter import Chapter
 from runbook.run.live.view import LiveView
 from runbook.run.notebooks import Notebook
 from runbook.run.open_chapter.opening import compare_with_given
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from runbook.site import HostParameters
 
 
-class Runbook(Chapter):
+class Runbook(Readings):
     """A procedure with the modes, lock, gates, guards, rollback and record of a chapter.
 
         run = Runbook.open(site_file, mode=mode, plan=plan)
