@@ -52,19 +52,21 @@ def _fails_like_predecessors(task: TaskRecord, others: Iterable[TaskRecord]) -> 
     """Return whether a task has failed about as soon after its start as a recent task of its app did.
 
     The leader does not tell why a task has failed, and Mesos also reports one as failed whose executor a restart ended.
+    A task that fails its health checks ends as killed.
     """
     life = _measure_life(task)
     if life is None:
         return False
-    same_app = (other for other in others if (other.framework_id, other.name) == (task.framework_id, task.name))
+    kind = (task.framework_id, task.name, task.state)
+    alike = (other for other in others if (other.framework_id, other.name, other.state) == kind)
     since = (task.started or 0.0) - SHORT_LIFE
-    earlier = (_measure_life(other) for other in same_app if since <= (other.ended or 0.0) < (task.ended or 0.0))
+    earlier = (_measure_life(other) for other in alike if since <= (other.ended or 0.0) < (task.ended or 0.0))
     return any(life <= 2 * other + LATENESS for other in earlier if other is not None and other <= SHORT_LIFE)
 
 
 def _measure_life(task: TaskRecord) -> float | None:
-    """Return the seconds for which a task ran before it failed; None if it has not failed, or never ran."""
-    if task.state != "TASK_FAILED" or task.started is None or task.ended is None:
+    """Return the seconds for which a task ran before it failed or was killed; otherwise None."""
+    if task.state not in ("TASK_FAILED", "TASK_KILLED") or task.started is None or task.ended is None:
         return None
     return task.ended - task.started
 

@@ -34,6 +34,9 @@ def leader(*, live=(), completed=()):
         (run("shop", 10_000, 90_000), [run("shop", 9_960, 9_995)], [], True),
         (run("shop", 10_000, 10_026), [run("shop", 1, 9_995)], [], True),
         (run("shop", 10_000, 10_026), [run("shop", 960, 995)], [], True),
+        (run("shop", 10_000, 10_026, "TASK_KILLED"), [run("shop", 9_960, 9_995, "TASK_KILLED")], [], False),
+        (run("shop", 10_000, 10_026, "TASK_KILLED"), [run("shop", 9_960, 9_995)], [], True),
+        (run("shop", 10_000, 10_026), [run("shop", 9_960, 9_995, "TASK_KILLED")], [], True),
     ],
     ids=[
         "like before",
@@ -44,6 +47,9 @@ def leader(*, live=(), completed=()):
         "after a day",
         "once in hours",
         "long ago",
+        "unhealthy like before",
+        "first kill",
+        "failed after a deployment",
     ],
 )
 def test_a_task_that_fails_like_its_predecessors_is_not_blamed(end, earlier, destroyed, is_blamed):
