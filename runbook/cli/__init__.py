@@ -46,6 +46,7 @@ COMMANDS: Mapping[str, str] = {
     "restore": "restore",
     "rollout": "rollout",
     "status": "status",
+    "validate": "rollout",
     "verify": "rollout",
 }
 """The module of this package that has the command. It is imported when the command is run."""

@@ -10,7 +10,7 @@ TASKS: Mapping[str, Mapping[str, str]] = {
     "Set up": {
         "init": "Create a working directory.",
         "adopt": "Write the parameter file of an existing cluster.",
-        "check": "Validate a parameter file, and check its hosts.",
+        "validate, check": "Validate your files; check also asks the hosts.",
         "images, bundle": "Take images and software into a closed network.",
         "lab": "Run a lab on this machine, for rehearsals.",
         "new": "Begin a chapter or an operation of your own.",

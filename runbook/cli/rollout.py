@@ -1,4 +1,4 @@
-"""The commands `runbook check` and `runbook rollout`, and the short forms `plan`, `apply` and `verify`.
+"""The commands `runbook validate`, `check` and `rollout`, and the short forms `plan`, `apply` and `verify`.
 
 A *rollout* runs the chapters of the runbook on the cluster that a parameter file (SITE) describes. This module only
 declares the commands and their options. `Invocation` validates the options and starts the run. The docstrings of the
@@ -15,10 +15,44 @@ from typing import Any
 import click
 
 from runbook.cli import completion
-from runbook.cli.common import FILE, json_option, list_option, mode_option, print_json, print_table, site_argument
+from runbook.cli.common import (
+    DIRECTORY,
+    FILE,
+    echo,
+    json_option,
+    list_option,
+    mode_option,
+    print_json,
+    print_table,
+    site_argument,
+)
 from runbook.cli.gates import gate_options
 from runbook.cli.overview import CommandWithStatuses
 from runbook.cli.running import Invocation, run_options
+
+
+@click.command()
+@click.argument("sites", metavar="SITE...", type=FILE, nargs=-1, required=True)
+@click.option("--notebooks", type=DIRECTORY, help="Directory of the notebooks.  [default: notebooks]")
+@click.pass_context
+def validate(ctx: click.Context, sites: tuple[Path, ...], notebooks: Path | None) -> None:
+    """Validate each SITE, its app files, own/ and the notebooks, without hosts or secrets.
+
+    This imports the modules of own/, and runs no cell. It reads no SSH key, ssh.config, image or package, and writes no
+    record. The exit status is 2 if there is a problem.
+    """
+    from runbook._util.paths import upwards
+    from runbook._util.wording import plural
+    from runbook.run.rollout.validation import validate_files
+
+    result = validate_files(sites, notebooks or upwards("notebooks"))
+    for warning in (warning for site in result.sites for warning in site.warnings()):
+        echo(f"warning: {warning}")
+    for problem in result.problems:
+        echo(problem)
+    verdict = plural(len(result.problems), "problem") if result.problems else "valid"
+    echo(f"{verdict}: {plural(len(sites), 'parameter file')}, {plural(len(result.notebooks), 'notebook')}")
+    ctx.exit(2 if result.problems else 0)
 
 
 @click.command()
@@ -26,17 +60,19 @@ from runbook.cli.running import Invocation, run_options
 @json_option
 @click.pass_context
 def check(ctx: click.Context, site: Path, as_json: bool) -> None:
-    """Validate the parameter file SITE and check every host. Changes nothing."""
+    """Validate the parameter file SITE and own/, and check every host. Changes nothing."""
+    from runbook import own
     from runbook._util.paths import upwards
     from runbook.overview import preflight
     from runbook.secrets import redact_data
     from runbook.site import Site
 
     loaded = Site.load(site)
-    if loaded.own:
+    notebooks = upwards("notebooks")
+    if loaded.own or own.beside(notebooks).is_dir():
         from runbook.run.rollout import own_code
 
-        own_code.validate_sections(loaded, upwards("notebooks"))
+        own_code.validate_directory(loaded, notebooks)
     result = preflight.run(loaded)
     if as_json:
         print_json(redact_data({"ok": result.ok, **asdict(result)}))
@@ -105,7 +141,7 @@ def _build_mode_command(mode: str, without: Collection[str], help: str) -> click
 
 
 # A resumed rollout has the mode of its record, so a command that promises to change nothing resumes none.
-_CHANGE_OPTIONS = ("approve", "plan", "yes", "no_input", "max_concurrency", "max_errors", "no_rollback")
+_CHANGE_OPTIONS = ("approve", "plan", "yes", "max_concurrency", "max_errors", "no_rollback")
 _RESUME_OPTIONS = ("resume", "accept_changes", "retry_failed")
 
 plan = _build_mode_command(

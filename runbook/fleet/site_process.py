@@ -87,7 +87,7 @@ class SiteProcess:
         site = self._load_site()
         if self._job.order.command == "status":
             return SiteAnswer(result=health.status(site))
-        own_code.validate_sections(site, upwards("notebooks"))
+        own_code.validate_directory(site, upwards("notebooks"))
         return SiteAnswer(result=health.check(site))
 
     def _run_once(self) -> SiteAnswer:

@@ -63,17 +63,21 @@ class Site(overrides.OverridableSite):
     _apps: DeclaredApps = PrivateAttr(default_factory=DeclaredApps)
     _software: Software | None = PrivateAttr(default=None)
     _unwritable: Mapping[Location, Problem] = PrivateAttr(default_factory=dict)
+    _is_standalone: bool = PrivateAttr(default=False)
 
     @classmethod
-    def load(cls, path: str | Path) -> Site:
+    def load(cls, path: str | Path, *, standalone: bool = False) -> Site:
         """Return the site that a parameter file describes.
+
+        `standalone`: read nothing that only an operator's machine has: `ssh.config`, the directory `software`, and
+        the secrets of `own_section`. Such a site serves only for validation.
 
         Raises ParameterError with every problem of the file, each with line, field and hint.
         """
-        return cls.parse(read_text(Path(path)), Path(path))
+        return cls.parse(read_text(Path(path)), Path(path), standalone=standalone)
 
     @classmethod
-    def parse(cls, text: str, path: Path) -> Site:
+    def parse(cls, text: str, path: Path, *, standalone: bool = False) -> Site:
         """Return the site that `text`, the content of a parameter file, describes.
 
         `path` is the name of the file in messages, and its directory is the base of relative paths. Raises
@@ -98,6 +102,7 @@ class Site(overrides.OverridableSite):
             file.problems += [file.problem(*item) for item in mysql_additions.obstacles(mysql, site.improvements)]
         if problems := {*file.problems, *declared.problems, *rules.violations(site, file)}:
             raise ParameterError(problems)
+        site._is_standalone = standalone
         return site.model_copy(update={"mysql": mysql})._fill_derived_values(file, declared)
 
     @model_validator(mode="before")
@@ -146,14 +151,14 @@ class Site(overrides.OverridableSite):
         """
         myids = dict(zip((host.name for host in self.having("zookeeper")), self.member_ids, strict=True))
         hosts = tuple(self._fill_host_defaults(host, myids.get(host.name)) for host in self.hosts)
-        if any(host.ssh.config for host in hosts):
+        if any(host.ssh.config for host in hosts) and not self._is_standalone:
             from runbook.site.ssh_resolution import routes
 
             resolved = routes(hosts, file)
             hosts = tuple(host.routed(resolved[host.name]) if host.name in resolved else host for host in hosts)
         # `approvals` counts as set, so that a dump of the set fields stays as it was for stored files.
         site = self.model_copy(update={"hosts": hosts, "apps": dict(declared.definitions), "approvals": self.approvals})
-        if self.software is not None:
+        if self.software is not None and not self._is_standalone:
             from runbook.site.software import with_software
 
             software, uploads = with_software(self, file)
@@ -379,7 +384,8 @@ class Site(overrides.OverridableSite):
         except ValidationError as error:
             record_errors(error, file, whole)
             raise ParameterError(file.problems) from None
-        for location, reference in secrets.located_references(validated.model_dump()):
+        references = () if self._is_standalone else secrets.located_references(validated.model_dump())
+        for location, reference in references:
             try:
                 reference.resolve()
             except SecretError as error:

@@ -13,6 +13,8 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from nbformat import ValidationError
+
 from runbook import own
 from runbook.errors import ParameterError, Problem
 from runbook.run.notebooks import Notebook
@@ -70,16 +72,38 @@ def validate(site: Site, notebooks: Iterable[Notebook], parameters: Mapping[str,
             kind(site).configure(**{name: given[name] for name in fields if name in given})
 
 
-def validate_sections(site: Site, notebooks: Path) -> None:
-    """Import all modules of `own/`; raise ParameterError for sections below `own` that are invalid or undeclared."""
-    if not site.own:
-        return
+def validate_directory(site: Site, notebooks: Path) -> None:
+    """Raise ParameterError with all that `find_problems` returns for a site."""
+    if problems := find_problems([site], notebooks):
+        raise ParameterError(problems)
+
+
+def find_problems(sites: Iterable[Site], notebooks: Path) -> set[Problem]:
+    """Import all modules of `own/`. Return their problems, and those of their chapters and sections on each site."""
     directory = own.beside(notebooks)
     own.use(directory)
-    kinds = [kind for path in _list_modules(directory) for kind in _import_classes(path, directory)]
-    problems = [problem for kind in kinds for problem in _find_section_problems(site, kind, only_given=True)]
-    if problems := problems + _find_undeclared_sections(site, directory, kinds):
-        raise ParameterError(set(problems))
+    problems: set[Problem] = set()
+    kinds: list[type[Any]] = []
+    for path in _list_modules(directory):
+        try:
+            kinds += _import_classes(path, directory)
+        except ParameterError as error:
+            problems.update(error.problems)
+    chapters = []
+    for path in (*notebooks.glob("[0-9][0-9]_*.ipynb"), *notebooks.glob("operations/[!.]*.ipynb")):
+        try:
+            if not path.match("changed-*") and (kind := chapter_of(Notebook(path))) and path.parent == notebooks:
+                chapters.append(kind)
+        except ParameterError as error:
+            problems.update(error.problems)
+        except (OSError, ValueError, LookupError, TypeError, AttributeError, ValidationError):
+            continue  # the notebook itself is damaged, which `validation` reports
+    for site in sites:
+        for kind in kinds:
+            will_run = kind in chapters and not site.lacking(kind.number, kind.needs)
+            problems.update(_find_section_problems(site, kind, only_given=not will_run))
+        problems.update(_find_undeclared_sections(site, directory, kinds))
+    return problems
 
 
 def _find_section_problems(site: Site, kind: type, *, only_given: bool = False) -> Iterator[Problem]:
@@ -101,11 +125,16 @@ def _find_undeclared_sections(site: Site, directory: Path, kinds: Iterable[type]
 
 
 def _list_modules(directory: Path) -> list[Path]:
-    return sorted(path for path in directory.glob("*.py") if path.stem.isidentifier())
+    return sorted(path for path in directory.rglob("*.py") if all(map(str.isidentifier, _split_name(path, directory))))
+
+
+def _split_name(path: Path, directory: Path) -> tuple[str, ...]:
+    """Return the parts of a module's name below `runbook.own`."""
+    return tuple(part for part in path.relative_to(directory).with_suffix("").parts if part != "__init__")
 
 
 def _import_classes(path: Path, directory: Path) -> list[type]:
-    module = _import_own_module(f"{own.__name__}.{path.stem}", directory)
+    module = _import_own_module(".".join([own.__name__, *_split_name(path, directory)]), directory)
     return [value for value in vars(module).values() if isinstance(value, type)]
 
 
@@ -116,11 +145,11 @@ def _import_own_module(module: str, directory: Path) -> ModuleType:
     own.refuse_foreign(directory, directory.rglob("*"))  # the import would report it as an error of the module
     try:
         return importlib.import_module(module)
-    except Exception as error:
+    except (Exception, SystemExit) as error:
         places = [(frame.filename, frame.lineno) for frame in traceback.extract_tb(error.__traceback__)]
         places += [(error.filename or "", error.lineno)] if isinstance(error, SyntaxError) else []
         inside = [(Path(name), line or 0) for name, line in places if Path(name).is_relative_to(directory)]
         path, line = inside[-1] if inside else (directory.joinpath(*module.split(".")[2:]).with_suffix(".py"), 0)
         message = f"cannot be imported: {type(error).__name__}: {error}"
-        hint = "fix this module, or leave its chapter out with --chapters"
+        hint = "fix this module; until then, a rollout can leave its chapter out with --chapters"
         raise ParameterError.of(path, "", message, hint, line=line) from error

@@ -48,13 +48,14 @@ from runbook.services.registry import checks, storage
 from runbook.services.registry.client import Registry
 from runbook.services.registry.directory import StorageDirectory
 from runbook.services.registry.errors import MAKE_WRITABLE
-from runbook.services.registry.location import CONFIG, RegistrySettings
+from runbook.services.registry.location import CONFIG, LAYOUT, RegistrySettings
 from runbook.services.registry.manifests import Descriptor
 from runbook.services.registry.names import image_reference
 from runbook.services.registry.needed import NeededContent
 from runbook.services.registry.steps import container
 from runbook.site import Site
 from runbook.steps.api import ApiStep
+from runbook.steps.command import Command
 from runbook.views.tables import Table
 
 COLLECT = "collect-garbage"
@@ -387,8 +388,9 @@ class CollectGarbage(ApiStep[Hosts, Garbage]):
             actions=tuple(sorted(state.digests)),
             gate=COLLECT,
             consequence=(
-                f"remove {state.summary}, from {state.host}. The registry is read-only meanwhile, and its container is "
-                "recreated before and after: pushes fail, and pulls fail twice for some seconds"
+                f"remove {state.summary}, from {state.host}, and the names of repositories without images. The "
+                "registry is read-only meanwhile, and its container is recreated before and after: pushes fail, and "
+                "pulls fail twice for some seconds"
             ),
             evidence=state.table.cells,
         )
@@ -403,7 +405,8 @@ class CollectGarbage(ApiStep[Hosts, Garbage]):
                 required = {(i.repository, digest): blob for i in needed.images for digest, blob in i.required.items()}
                 existing = find_existing(registry, required)
             collector = RunGarbageCollector(site.registry.container, self.untagged, approved)
-            registry_host.apply([collector], name="collect garbage", deadline=DEADLINE)
+            emptied = remove_emptied(RegistrySettings.ask(client).require_directory())
+            registry_host.apply([collector, emptied], name="collect garbage", deadline=DEADLINE)
         return _ContentBefore({place: required[place] for place in existing}, needed.stored)
 
     def verify(self, client: Hosts, change: Change | None, applied: _ContentBefore | None) -> None:
@@ -414,6 +417,31 @@ class CollectGarbage(ApiStep[Hosts, Garbage]):
         check("no image has lost a file", lambda: _check_files_kept(client, stored), mode=client.mode, deadline=30)
         check("images are served as before", lambda: nothing_lost(client.site, served), mode=client.mode, deadline=30)
         check("an image can be pulled", lambda: checks.pullable(client), mode=client.mode, deadline=30)
+
+
+# The collector leaves the directories by which the catalog lists a repository. Any tag, any file below `_manifests` and
+# any error keeps them. The repository's own directory stays, because it may hold other repositories.
+_EMPTIED = """\
+cd {root} || exit 1
+emptied=$(find repositories -type d -name '_*' -prune -name _manifests -print) || exit 1
+left=0
+while read -r manifests; do
+  [ -n "$manifests" ] && [ ! -L "${{manifests%/*}}/_layers" ] || continue
+  content=$(find "$manifests" ! -type d -print -o -path '*/_manifests/tags/*' -print) && [ -z "$content" ] || continue
+  {action}
+done <<END || exit 1
+$emptied
+END
+exit $left
+"""
+
+
+def remove_emptied(directory: str) -> Command:
+    """Return the step that removes repositories without manifests from the catalog. The registry must be read-only."""
+    root = quote(f"{directory}/{LAYOUT}")
+    probe = _EMPTIED.format(root=root, action='echo "${manifests%/*}"; left=1')
+    removal = _EMPTIED.format(root=root, action='rm -rf "${manifests%/*}/_layers" "$manifests" || left=1')
+    return Command("the catalog has no repository without images", probe, removal)
 
 
 def find_existing(registry: Registry, required: Required) -> set[tuple[str, str]]:

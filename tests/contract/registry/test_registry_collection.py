@@ -310,3 +310,12 @@ def test_other_images_do_not_prevent_a_deletion(cluster: Cluster, image: str) ->
     cluster.marathon.listed = [app(image.replace("ADDRESS", cluster.address))]
     assert cluster.delete("m", "1") is Status.CHANGED
     assert not cluster.has("m", "1")
+
+
+def test_a_collection_removes_only_emptied_repositories_from_the_catalog(cluster: Cluster) -> None:
+    cluster.pusher.image("m/inner", "1", (layer("inner"),))
+    assert cluster.delete("m", "1") is Status.CHANGED
+    assert cluster.collect() is Status.CHANGED
+    with Registry.of(cluster.hosts.site) as registry:
+        assert sorted(registry.repositories()) == ["a", "m/inner", "team/x", "z"]
+    assert cluster.has("m/inner", "1")

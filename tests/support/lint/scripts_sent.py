@@ -249,6 +249,7 @@ def steps_of(site: Site) -> Iterator[FactStep]:
             yield from registry_steps.trust_steps(site, host_trust, mode, b"ca")
     for untagged in (False, True):
         yield garbage.RunGarbageCollector(site.registry.container, untagged)
+    yield garbage.remove_emptied("/opt/registry")
     yield from member_steps.retired_member(site, "record")
     yield from member_steps.fenced_master(site, "record")
     yield retired_container("registry")

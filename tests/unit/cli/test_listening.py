@@ -39,6 +39,7 @@ WITHOUT_KERNEL = ("fleet check", "fleet status")
 """These have the local cluster of `fleet apply`, and run no notebook."""
 SERVE_NOTHING = {
     *("adopt", "approve", "check", "init", "new", "status", "images save", "fleet show", "record restore-notebooks"),
+    "validate",
     *(f"backup {name}" for name in ("extract", "list", "prune")),
     *(f"bundle {name}" for name in ("make", "unpack", "verify")),
     *(f"export {name}" for name in ("compare", "compose", "kubernetes")),
