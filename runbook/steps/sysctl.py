@@ -17,6 +17,7 @@ from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileText, FileTree, text_of
+from runbook.hosts.facts.paths import HostFile
 from runbook.hosts.facts.units import Unit
 from runbook.hosts.ssh.shell import quote
 from runbook.steps.files import Absent, File
@@ -42,7 +43,7 @@ set -f; set -- $(cat "$kernel"); set +f
 """
 _REFUSE_SHARED_KERNEL = """\
 if [ -e /run/systemd/container ] && [ "$(stat -f -c %T {path})" = proc ]; then
-  echo "this host is a container: set the parameter on its machine; for a lab, run 'runbook lab up'" >&2; exit 1
+  echo "the host is a container, and shares this parameter with its machine: set it there" >&2; exit 1
 fi
 """
 
@@ -169,7 +170,7 @@ class Sysctl(FactStep):
 
     def _refuse_overrides(self, host: HostFacts) -> None:
         """Raise StepFailed if a later file or the profile of tuned sets another value at boot."""
-        files = {}
+        files: dict[str, HostFile] = {}
         for directory in reversed(DIRECTORIES):
             entries = host.value(FileTree(directory)) or ()
             files |= {file.name: file for file in entries if file.path == f"{directory}/{file.name}"}
