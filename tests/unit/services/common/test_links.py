@@ -149,4 +149,6 @@ def test_a_name_that_does_not_resolve_does_not_count_as_open() -> None:
 @pytest.mark.parametrize(("fault", "holds"), [(Unknown("no route"), True), (SILENT, False)])
 def test_the_route_of_a_host_that_may_be_down_counts_only_if_it_was_tried(fault: object, holds: bool) -> None:
     hosts = hosts_with({("node2", 5050): fault})
-    assert check_routes(hosts, [], "node1", if_up=[("node3", "node2", 5050)]).holds is holds
+    outcome = check_routes(hosts, [], "node1", if_up=[("node3", "node2", 5050)])
+    assert outcome.holds is holds
+    assert ("could not try the connections from node3" in outcome.text) is holds
