@@ -21,7 +21,7 @@ from runbook.cli.common import (
     combined,
     echo,
     flag_of,
-    list_option,
+    names_option,
     print_json,
     showing_progress,
     site_argument,
@@ -45,7 +45,7 @@ directory_option = click.option(
     "--directory", type=STORE, help="The directory of the backups.  [default: backups.store of SITE]"
 )
 of_site_option = click.option("--of-site", metavar="NAME", help="The site that was backed up, if it has another name.")
-without_option = list_option("--without", metavar="PARTS", help="Leave out these parts.")
+without_option = names_option("--without", metavar="PARTS", help="Leave out these parts.")
 saving_options = combined(
     click.option(
         "--recipient",
@@ -55,9 +55,9 @@ saving_options = combined(
         help="Encrypt to this public key of age or SSH, or to those in this file; may be repeated.",
     ),
     click.option("--unencrypted", is_flag=True, help="Do not encrypt the backup, although it contains secrets."),
-    list_option("--only", metavar="PARTS", help="Save only these parts, for instance apps,database."),
+    names_option("--only", metavar="PARTS", help="Save only these parts, for instance apps,database."),
     without_option,
-    list_option(
+    names_option(
         "--data", metavar="APPS", help="Save the data of these apps even if it is excluded; with --only, no other."
     ),
     click.option("--lock-tables", is_flag=True, help="Let writers wait during the dump: for tables other than InnoDB."),

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import click
 
 from runbook._util.wording import plural, size
-from runbook.cli.common import FILE, echo, json_option, list_option, print_json, print_table
+from runbook.cli.common import FILE, echo, json_option, names_option, print_json, print_table
 from runbook.cli.stores import backups_in, open_store, store_argument
 from runbook.errors import BackupError
 
@@ -96,7 +96,7 @@ def messages_of(errors: Mapping[str, BackupError]) -> dict[str, str]:
 
 @click.command("list")
 @store_argument
-@list_option("--tables", metavar="NAMES", help="Show how many rows each backup has of these tables: DATABASE.TABLE.")
+@names_option("--tables", as_text=True, help="Show how many rows each backup has of these tables: DATABASE.TABLE.")
 @click.option(
     "--identity",
     "identities",

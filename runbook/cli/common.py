@@ -196,25 +196,23 @@ def combined(*options: Decorator) -> Decorator:
     return decorate
 
 
-def names_option(*flags: str, help: str, metavar: str = "NAMES") -> Decorator:
-    """Return an option for several names: with commas, repeated, or both. The command gets them as a tuple."""
+def names_option(*flags: str, help: str, metavar: str = "NAMES", as_text: bool = False) -> Decorator:
+    """Return an option for several names: with commas, repeated, or both. The command gets them as a tuple.
 
-    def split(_context: click.Context, _option: click.Parameter, texts: tuple[str, ...]) -> tuple[str, ...]:
+    With `as_text` it gets one text with commas, as records store the option; None if it is not given.
+    """
+
+    def split(
+        _context: click.Context, _option: click.Parameter, texts: tuple[str, ...]
+    ) -> tuple[str, ...] | str | None:
         names = tuple(name.strip() for text in texts for name in text.split(","))
         if "" in names:  # an empty variable must not select everything
             raise click.BadParameter("a name is empty")
+        if as_text:
+            return ",".join(names) or None
         return names
 
     return click.option(*flags, metavar=metavar, multiple=True, callback=split, help=help)
-
-
-def list_option(*flags: str, **settings: Any) -> Decorator:
-    """Return an option for a list with commas. If it is repeated, the command gets all its values in that one text."""
-
-    def join(_context: click.Context, _option: click.Parameter, texts: tuple[str, ...]) -> str | None:
-        return ",".join(texts) if texts else None
-
-    return click.option(*flags, multiple=True, callback=join, **settings)
 
 
 def flag_of(parameter: click.Parameter) -> str:

@@ -19,8 +19,8 @@ from runbook.cli.common import (
     cell_timeout_option,
     combined,
     echo,
-    list_option,
     mode_option,
+    names_option,
     print_table,
     reason_option,
 )
@@ -107,7 +107,7 @@ record_options = combined(
     cell_timeout_option,
 )
 chapter_options = combined(
-    list_option("--chapters", metavar="LIST", help="Chapters to run: names, numbers and ranges."),
+    names_option("--chapters", metavar="LIST", as_text=True, help="Chapters to run: names, numbers and ranges."),
     click.option("--from", metavar="NUMBER", help="First chapter or section to run."),
     click.option("--to", metavar="NUMBER", help="Last chapter or section to run."),
 )

@@ -174,19 +174,18 @@ def _print_list(rows: Sequence[RecordRow]) -> None:
     """
     console = table_console()
     cells = [[*map(_format_cell, _list_cells(row))] for row in rows]
-    is_plain = all(text.isprintable() for row in cells for text in row)
-    for count in range(len(HEADINGS), HEADINGS.index("ran"), -1):
-        if is_plain and (lines := _align_columns([row[:count] for row in (HEADINGS, *cells)], console.width)):
-            console.print(Text(lines[0], "table.header"))
-            click.echo("".join(f"{line}\n" for line in lines[1:]), nl=False)
-            _name_missing_columns(count)
-            return
-    # Rich cuts off what exceeds the terminal, also in the middle of a number. So each column gets a fixed width.
     widths = [max(map(cell_len, column)) for column in zip_longest(HEADINGS, *cells, fillvalue="")]
-    if sum(widths) + len(GAP) * (len(widths) - 1) > console.width:
+    count = _count_fitting_columns(widths, console.width)
+    if _are_printable(cells) and count > HEADINGS.index("ran"):
+        lines = _align_columns((HEADINGS, *cells), widths[:count])
+        console.print(Text(lines[0], "table.header"))
+        click.echo("".join(f"{line}\n" for line in lines[1:]), nl=False)
+        _name_missing_columns(count)
+        return
+    # Rich cuts off what exceeds the terminal, also in the middle of a number. So each column gets a fixed width.
+    if count < len(widths):
         widths[1:] = (min(width, WRAPPED) for width in widths[1:])
-    ends = accumulate(width + len(GAP) for width in widths)
-    count = max(sum(end - len(GAP) <= console.width for end in ends), 1)
+    count = max(_count_fitting_columns(widths, console.width), 1)
     columns = [
         Column(heading, width=width, overflow="fold") for heading, width in zip(HEADINGS[:count], widths, strict=False)
     ]
@@ -199,15 +198,20 @@ def _name_missing_columns(shown: int) -> None:
         click.echo(f"no room for: {', '.join(HEADINGS[shown:])}; a pipe or --json has them")
 
 
-def _align_columns(rows: Sequence[Sequence[str]], width: int) -> list[str] | None:
-    """Return a table's lines, as `_build_table` shows it; None unless each row fits into `width` columns."""
-    columns = list(zip_longest(*rows, fillvalue=""))
-    widths = [max(map(cell_len, column)) for column in columns]
-    if sum(widths) + len(GAP) * (len(widths) - 1) > width:
-        return None
+def _are_printable(rows: Sequence[Sequence[str]]) -> bool:
+    return all(text.isprintable() for row in rows for text in row)
+
+
+def _count_fitting_columns(widths: Sequence[int], room: int) -> int:
+    """Return how many of the first columns with these widths fit into `room` characters."""
+    return sum(end - len(GAP) <= room for end in accumulate(width + len(GAP) for width in widths))
+
+
+def _align_columns(rows: Sequence[Sequence[str]], widths: Sequence[int]) -> list[str]:
+    """Return the lines of a table's first columns, which have these widths, as `_build_table` shows them."""
     padded = (
-        [text + " " * (longest - cell_len(text)) for text in column]
-        for column, longest in zip(columns, widths, strict=True)
+        [text + " " * (width - cell_len(text)) for text in column]
+        for column, width in zip(zip_longest(*rows, fillvalue=""), widths, strict=False)
     )
     return [GAP.join(row) for row in zip(*padded, strict=True)]
 

@@ -16,7 +16,7 @@ from runbook.cli.backup import (
     signers_option,
     without_option,
 )
-from runbook.cli.common import list_option, mode_option, site_argument
+from runbook.cli.common import mode_option, names_option, site_argument
 from runbook.cli.gates import gate_options
 from runbook.cli.path_types import STORE
 from runbook.cli.running import record_options
@@ -34,15 +34,15 @@ from runbook.cli.running import record_options
 @identity_option
 @signers_option
 @of_site_option
-@list_option("--only", metavar="PARTS", help="Restore these whole parts, for instance database, or znodes.")
+@names_option("--only", metavar="PARTS", help="Restore these whole parts, for instance database, or znodes.")
 @without_option
-@list_option("--apps", metavar="APPS", help="Restore the definitions of these apps.")
-@list_option("--images", metavar="NAMES", help="Restore these repositories, or REPOSITORY:TAG.")
-@list_option("--databases", metavar="NAMES", help="Restore these databases of MySQL.")
-@list_option("--tables", metavar="NAMES", help="Restore these tables of MySQL, each as DATABASE.TABLE.")
-@list_option("--znodes", metavar="PATHS", help="Restore these trees of other programs in ZooKeeper.")
-@list_option("--hosts", metavar="NAMES", help="Restore the configuration of these hosts.")
-@list_option("--data", metavar="APPS", help="Restore the data directories of these apps.")
+@names_option("--apps", metavar="APPS", help="Restore the definitions of these apps.")
+@names_option("--images", help="Restore these repositories, or REPOSITORY:TAG.")
+@names_option("--databases", help="Restore these databases of MySQL.")
+@names_option("--tables", help="Restore these tables of MySQL, each as DATABASE.TABLE.")
+@names_option("--znodes", metavar="PATHS", help="Restore these trees of other programs in ZooKeeper.")
+@names_option("--hosts", help="Restore the configuration of these hosts.")
+@names_option("--data", metavar="APPS", help="Restore the data directories of these apps.")
 @click.option(
     "--into",
     metavar="NAME",

@@ -20,8 +20,8 @@ from runbook.cli.common import (
     FILE,
     echo,
     json_option,
-    list_option,
     mode_option,
+    names_option,
     print_json,
     print_table,
     site_argument,
@@ -83,14 +83,17 @@ def check(ctx: click.Context, site: Path, as_json: bool) -> None:
 
 @click.command(cls=CommandWithStatuses)
 @click.argument("site", type=FILE, required=False)
-@list_option(
-    "--chapters", metavar="LIST", help="Chapters to run: names, numbers and ranges, such as marathon or 0,2-4."
+@names_option(
+    "--chapters",
+    metavar="LIST",
+    as_text=True,
+    help="Chapters to run: names, numbers and ranges, such as marathon or 0,2-4.",
 )
 @click.option("--from", metavar="NUMBER", help="First chapter or section to run, in the order of execution: 4 or 4.2.")
 @click.option("--to", metavar="NUMBER", help="Last chapter or section to run, with the sections below it.")
-@list_option(
+@names_option(
     "--hosts",
-    metavar="NAMES",
+    as_text=True,
     help="Change only these hosts, for instance node2,node3. Others are read where a decision needs them; steps of "
     "services that concern the whole cluster are skipped.",
 )

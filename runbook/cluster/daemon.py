@@ -8,7 +8,6 @@ from __future__ import annotations
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from pkgutil import resolve_name
 from typing import Any, ClassVar
 
 from runbook.cluster.cluster import Cluster
@@ -214,8 +213,7 @@ DAEMON_ROLES = tuple(role for role, facts in ROLES.items() if facts.daemon)
 
 def daemon_class(role: Role) -> type[Daemon]:
     """Import and return the class of one of the `DAEMON_ROLES`."""
-    kind: type[Daemon] = resolve_name(ROLES[role].daemon)
-    return kind
+    return ROLES[role].import_daemon()
 
 
 def daemon_of(role: Role, hosts: Hosts) -> Daemon:

@@ -8,5 +8,5 @@ undo/        what is open on a host, from a write to its confirmation
 gates/       approvals before disruptive changes
 checks       claims about the cluster, polled until they hold
 results      the results of a call, hosts x steps; `outcomes` judges sections and runs by them
-typed_events what a journal says of them, as types
+typed_events the journal's events about them, as types
 """

@@ -5,7 +5,6 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from pkgutil import resolve_name
 from typing import Protocol, Self, cast
 
 from runbook.engine.change import Change
@@ -53,7 +52,7 @@ class Scheduler(Protocol):
 
 def rules_of(hosts: _Selection, role: Role) -> DaemonRules:
     """Return the daemon of a role on all its hosts. `ROLES` names it, so no caller must register it to be safe."""
-    rules: DaemonRules = resolve_name(ROLES[role].daemon)(hosts.whole_site().having(role))
+    rules: DaemonRules = ROLES[role].import_daemon()(hosts.whole_site().having(role))
     rules.begin()
     return rules
 

@@ -64,7 +64,7 @@ class Station:
 
     @property
     def name(self) -> str:
-        """Read anew each time: once `outputs` is deleted, this station cannot tell what its earlier jobs did."""
+        """The station's id. It is not cached: deleting `outputs` loses the earlier jobs, so the id must change."""
         return self._read_or_create_id()
 
     def _read_or_create_id(self) -> str:

@@ -99,11 +99,16 @@ class SettingRules:
             return f"a name must not begin with {name[0]}", f"write {name.lstrip('-?')}"
         if is_flag and name.startswith("no-"):
             return "the prefix no- is not supported", f"write `{name.removeprefix('no-')}: false`"
-        if not re.fullmatch(r"[A-Za-z_]\w*" if is_flag else r"\w[\w.-]*", name, re.ASCII):
-            characters = "letters, digits and _" if is_flag else "letters, digits and _ . -"
+        if is_flag:
+            pattern, characters = r"[A-Za-z_]\w*", "letters, digits and _"
+        else:
+            pattern, characters = r"\w[\w.-]*", "letters, digits and _ . -"
+        if not re.fullmatch(pattern, name, re.ASCII):
             return "not the name of a setting", f"write it as the daemon spells it, with {characters}"
         variable = re.fullmatch(self.variable, name)
-        flag = variable[1].lower() if variable else name
+        flag = name
+        if variable:
+            flag = variable[1].lower()
         for names, parameter in self.parameters.items():
             if _is_among(flag, names):
                 return "another parameter decides this setting", f"remove it here, and use {parameter}"

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Literal
+from pkgutil import resolve_name
+from typing import Any, Literal
 
 Role = Literal["zookeeper", "mesos_master", "mesos_slave", "marathon", "docker", "registry", "registry_web"]
 """What a host runs."""
@@ -52,6 +53,11 @@ class RoleFacts:
     chip: str = ""  # what follows the title on the card of a `host` in the topology
     box: tuple[int, int, int]  # left edge, top edge and width in the topology
     colour: str  # visible on white and on black
+
+    def import_daemon(self) -> type[Any]:
+        """Import and return its subclass of `Daemon`, a type of a higher layer."""
+        kind: type[Any] = resolve_name(self.daemon)
+        return kind
 
     @property
     def software(self) -> str:

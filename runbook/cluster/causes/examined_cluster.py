@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 PATIENCE = 5.0
-"""Seconds for which a login, a program or a daemon is awaited while somebody waits for the cause of a trouble."""
+"""Timeout in seconds for a login, a program or a daemon during an interactive diagnosis."""
 
 
 class ExaminedCluster(Cluster):

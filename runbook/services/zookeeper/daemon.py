@@ -116,7 +116,7 @@ class ZooKeeperDaemon(Daemon):
         return [*files, *with_unit(site, service(site, differences, afresh=self.afresh))]
 
     def _read_member(self, host: HostParameters) -> RunningMember | None:
-        """Return a member's state: from `before` on the first call (adds it to `_planned`), then read anew."""
+        """Return a member's state: from `before` on the first call (adds it to `_planned`), later from its host."""
         if host.name in self._planned and host.name in self.before:
             return running_members(self.site, self.hosts.only(host.name)).get(host.name)
         self._planned.add(host.name)

@@ -7,7 +7,7 @@
 - `observations`: everything that was seen, as data
 - `judge`: finds the violations in these data, and `report` prints them
 
-Each round has a plot, which says what happens during the restore:
+Each round has a *plot*, the events during the restore:
 
 - `bystanders`, `parents`: Clients write to unselected tables.
 - `overlooked`, `pausing`, `late`, `last-moment`: A client writes to selected tables, at different moments.

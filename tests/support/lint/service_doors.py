@@ -11,7 +11,7 @@ SERVICES = "runbook.services"
 class ServiceDoors(Contract):
     """`doors`: the names of the modules that every service offers.
 
-    `types` and `exceptions` have lines `SERVICE: MODULE…`. A listed module that nobody outside its service imports
+    `types` and `exceptions` have lines `SERVICE: MODULE…`. A listed module that only its own service imports
     breaks the contract too, so that the lists only shrink.
     """
 

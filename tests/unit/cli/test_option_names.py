@@ -30,4 +30,4 @@ def test_an_empty_name_does_not_select_everything() -> None:
 @pytest.mark.parametrize("option", ["apps", "data", "databases", "hosts", "images", "only", "tables", "znodes"])
 def test_a_repeated_selection_of_a_restore_keeps_every_value(option: str) -> None:
     context = restore.make_context("restore", [__file__, f"--{option}", "a,b", f"--{option}", "c"])
-    assert context.params[option] == "a,b,c"
+    assert context.params[option] == ("a", "b", "c")

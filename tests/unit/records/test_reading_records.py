@@ -118,7 +118,7 @@ def test_list_is_the_table_that_rich_draws(
     monkeypatch.setattr(reading, "table_console", lambda: SafeConsole(width=width, color_system=None))
     reading._print_list(rows)
     printed = capsys.readouterr().out
-    monkeypatch.setattr(reading, "_align_columns", lambda rows, width: None)
+    monkeypatch.setattr(reading, "_are_printable", lambda rows: False)
     reading._print_list(rows)
     assert printed == capsys.readouterr().out
     assert "the-second" in printed

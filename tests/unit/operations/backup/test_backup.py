@@ -1264,7 +1264,7 @@ def test_short_commands_run_the_operations(
 @pytest.mark.parametrize("empty", ["", " ", ","])
 def test_an_empty_selection_does_not_restore_everything(cluster: dict[str, str], empty: str) -> None:
     result = command("restore", "site.yml", "--directory", "backups", "--apps", empty)
-    assert (result.exit_code, "--apps is empty" in result.output) == (2, True)
+    assert (result.exit_code, "'--apps': a name is empty" in result.output) == (2, True)
 
 
 def test_a_backup_of_format_1_is_read(tmp_path: Path) -> None:

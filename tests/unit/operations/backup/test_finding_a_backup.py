@@ -108,7 +108,7 @@ def test_rows_of_a_table_in_each_backup(tmp_path: Path) -> None:
     for options, message in {
         ("--tables", "shop.order"): "did you mean shop.orders",
         ("--tables", "orders"): "expected DATABASE.TABLE",
-        ("--tables", ""): "expected DATABASE.TABLE",
+        ("--tables", ""): "a name is empty",
         ("--identity", "key"): "needs --tables",
     }.items():
         result = command("list", store, *options)
