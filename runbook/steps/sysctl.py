@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from runbook.engine.change import Change, ChangePayload, ChangeUndo
-from runbook.engine.diff import before_after
+from runbook.engine.diff import ABSENT, before_after
 from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.executions.execution import MAIN
@@ -116,7 +116,8 @@ class Sysctl(FactStep):
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Return the change of the running value and the files. Raises StepFailed if the value could not last."""
         current = self._read_kernel(host)
-        noted = re.search(f"(?m)^{_FORMER}(.*)$", text_of(host, self.path) or "")
+        own_file = text_of(host, self.path) or ""
+        noted = re.search(f"(?m)^{_FORMER}(.*)$", own_file)
         former = noted[1] if noted else current or ""
         main_file = text_of(host, SYSCTL_CONF) or ""
         if self.absent:
@@ -136,10 +137,11 @@ class Sysctl(FactStep):
         file = self._build_file_step(former)
         if written := file.plan_on(host, pending):
             actions.append("remove its file" if self.absent else "save for the next boot")
-            diff += written.diff
+            saved = "; ".join(line for line in own_file.splitlines() if not line.startswith("#")) or ABSENT
+            diff += before_after({self.path: (saved, ABSENT if self.absent else f"{self.name} = {desired}")})
         if lines:  # `sysctl --system`, which tuned runs, reads this file after all others
             actions.append(f"edit {SYSCTL_CONF}")
-            diff += f"--- {SYSCTL_CONF}\n+++ {SYSCTL_CONF}\n" + "".join(f"-{old}{x}\n+{new}{x}\n" for x in lines)
+            diff += "".join(before_after({SYSCTL_CONF: (old + line, new + line)}) for line in lines)
         if not actions:
             return None
         if written:
