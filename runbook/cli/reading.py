@@ -155,11 +155,12 @@ def _list_changes(
     until: datetime | None,
 ) -> None:
     """Print the changes that these records made to `hosts` within the period, the oldest first."""
-    from runbook.records.host_history import ChangeFilter
+    from runbook.records.host_history import ChangeFilter, may_have_changes
 
     wanted = ChangeFilter(hosts, since, until)
     # A record that began earlier may have been resumed within the period.
     rows = [row for row in rows if not (since and row.finished and datetime.fromisoformat(row.finished) < since)]
+    rows = [row for row in rows if row.changed or may_have_changes(outputs / row.record)]
     runs = [run for _, history in _read_histories(outputs, rows) for run in wanted.runs(history)]
     runs.sort(key=lambda run: run.changes[0].time)
     if as_json:

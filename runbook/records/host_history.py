@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from datetime import datetime
+from pathlib import Path
 from typing import Any
 
 from runbook.engine.modes import Status
 from runbook.engine.typed_events import GateEvent
+from runbook.errors import RecordError
 from runbook.hosts.executions.execution import OWN_READING, ExecutionStage
+from runbook.records import files, journal
 from runbook.records.briefing.approvals import approval_of
 from runbook.records.effect import Fate, Motive, NetEffect
 from runbook.records.history import UNKNOWN, Attempt, ChapterHistory, History
@@ -17,6 +21,17 @@ from runbook.records.journal import Entry
 from runbook.records.section_history import SectionHistory
 from runbook.views.lines import Line
 from runbook.views.values import changed_rows
+
+_SIGNS_OF_CHANGE = re.compile(rb'"(?:changed|change_started|attempted|sent|returned)"')
+"""A journal has one of these words for each thing that `_list_section_changes` yields."""
+
+
+def may_have_changes(directory: Path) -> bool:
+    """Return False if a record's journal shows no change, without decoding it. Most records are plans and checks."""
+    try:
+        return _SIGNS_OF_CHANGE.search(files.read(directory / journal.NAME)) is not None
+    except (OSError, RecordError):  # its reader reports that
+        return True
 
 
 @dataclass(frozen=True)

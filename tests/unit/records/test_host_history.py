@@ -19,7 +19,8 @@ from runbook.hosts.executions import recording
 from runbook.hosts.executions.execution import OWN_COMMAND
 from runbook.records import record
 from runbook.records.history import History
-from runbook.records.host_history import ChangeFilter
+from runbook.records.host_history import ChangeFilter, may_have_changes
+from tests.support.paths import CHECKOUT
 
 SITE = """\
 name: practice
@@ -136,3 +137,11 @@ def test_a_file_outside_git_has_no_commit(working_directory: Path) -> None:
     chapter = Practice.open("site.yml")
     chapter.close()
     assert "site.yml, not under git" in run("show", "last")
+
+
+def test_only_records_without_changes_are_passed_over_unread() -> None:
+    stored = [path.parent for path in (CHECKOUT / "tests/payloads/records").glob("*/journal.jsonl")]
+    passed_over = [directory for directory in stored if not may_have_changes(directory)]
+
+    assert 0 < len(passed_over) < len(stored)
+    assert [directory for directory in passed_over if ChangeFilter().runs(record.history_of(directory))] == []
