@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
+    from runbook.operations.app import AppOperation as AppOperation
     from runbook.operations.backup.restoring import Restore as Restore
     from runbook.operations.backup.saving import BackUp as BackUp
     from runbook.operations.backup.saving import ProveBackup as ProveBackup
@@ -52,6 +53,7 @@ MODULES: Mapping[str, str] = {
     "ClusterCheck": "runbook.operations.cluster_check",
     "CollectDiagnostics": "runbook.operations.collect",
     "ExportApps": "runbook.operations.export_apps",
+    "AppOperation": "runbook.operations.app",
     "DrainSlaves": "runbook.operations.drain",
     "ReturnSlaves": "runbook.operations.drain",
     "ChangeMembers": "runbook.operations.members",

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -14,6 +16,7 @@ from docs.example import ROOT
 from docs.transcripts.reader import Reader
 from rehearsal.waiting import next_second
 from runbook.cluster.cluster import Cluster
+from runbook.records import record
 from runbook.services.mesos.questions import master_ensemble
 from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account
@@ -171,9 +174,35 @@ def run_zookeeper(reader: Reader) -> None:
 
 @scene
 def own_apps(reader: Reader) -> None:
+    first, second = reader.lab.nodes[:2]
+    addresses = {"192.0.2.11": first.address, "192.0.2.12": second.address}
+    secret = "export SHOP_DB_PASSWORD=of-the-shop\n"
+    serve = "test -s $DB_PASSWORD_FILE && date >>/data/index.html && exec httpd -f -p 8000 -h /data"
+
+    def adapt(containing: str, tag: int) -> str:
+        code = reader.page.code(containing).replace("shop:1", f"shop:{tag}")
+        return re.sub(r"192\.0\.2\.1[12]", lambda match: addresses[match[0]], code)
+
+    def apply_plan() -> None:
+        plan = record.all_of(reader.home / "outputs")[-1].relative_to(reader.home)
+        reader.run(secret + reader.page.code("--plan RECORD").replace("RECORD", str(plan)))
+
     with only_for_now(reader):
-        reader.declare({"apps": {"shop/worker": {"cmd": "exec /opt/shop/worker", "cpus": 0.1, "mem": 64}}})
-        reader.follow("runbook plan")
+        for tag in (1, 2):
+            dockerfile = shlex.quote(f"FROM lab/userland:1\nENV RELEASE={tag}\nCMD {serve}")
+            build = f"cd $(mktemp -d); mkdir shop; echo {dockerfile} >shop/Dockerfile\n{adapt('docker build', tag)}"
+            reader.on(first.name, f"set -e; {build}")
+            reader.declare(yaml.safe_load(adapt("secretFiles", tag)))
+            if tag == 1:
+                reader.follow("read -rs", instead={"read -rs SHOP_DB_PASSWORD; ": secret})
+            else:
+                reader.run(reader.page.code("read -rs").replace("read -rs SHOP_DB_PASSWORD; ", secret))
+            apply_plan()
+        reader.follow("action=revert")
+        apply_plan()
+    reader.follow("action=retire")
+    apply_plan()
+    reader.on(second.name, "rm -r /srv/shop")
 
 
 @scene

@@ -23,7 +23,7 @@ from runbook import secrets
 from runbook.errors import SecretError
 from runbook.secrets import SecretReference
 from runbook.secrets.words import is_certain_secret
-from runbook.site import characters
+from runbook.site import characters, secret_files
 from runbook.site.errors import NUMBER_HINT, did_you_mean, type_mismatch
 from runbook.site.schema import AppDefinition
 from runbook.site.source import Location, ParameterFile
@@ -74,6 +74,7 @@ _APP: Mapping[str, Any] = {
     **dict.fromkeys(("env", "secrets", "check", "executorResources", "resourceLimits", "unreachableStrategy"), _ANY),
     "cmd": _CONTENT,
     "labels": _LABELS,
+    secret_files.FIELD: {_EVERY: _ANY},
     "constraints": [[_TEXT]],
     "ports": [_PORT],
     "portDefinitions": [{"port": _PORT, "protocol": _TEXT, "name": _TEXT, "labels": _LABELS}],
@@ -155,6 +156,9 @@ def checked(app: Mapping[str, Any], file: ParameterFile, location: Location) -> 
             at_fault = fields.get("env") if place == (*location, "env") else None
             file.refuse_value(place, at_fault, message, hint)
     definition: AppDefinition = _Checker(file, secrets.names_of_secrets(app)).value(fields, _APP, location) or {}
+    for place, message, hint in secret_files.find_violations(definition, location):
+        if not any(refused[: len(place)] == place for refused in file.refused):
+            file.refuse(place, message, hint)
     return definition
 
 

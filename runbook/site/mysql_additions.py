@@ -22,11 +22,8 @@ from runbook.site.mysql_definition import (
     value_at,
 )
 from runbook.site.schema import ImprovementParameters, MySqlParameters
+from runbook.site.secret_files import DIRECTORY, MOUNT
 
-DIRECTORY = "/etc/runbook"
-"""The directory on the host that holds the passwords of apps."""
-SECRETS = "/run/runbook"
-"""The mount point of the password files in the container."""
 _ENDS_WITH_SERVER = re.compile(r"\b(mysqld|mysqld_safe|mariadbd)( +-[^\s;&|<>#'\"`()]+)*\Z")
 
 
@@ -42,7 +39,7 @@ def with_additions(mysql: MySqlParameters, improvements: ImprovementParameters) 
         variables = password_variables(mysql)
         for name in variables:
             del app["env"][name]
-            app["env"][f"{name}_FILE"] = f"{SECRETS}/{name}"
+            app["env"][f"{name}_FILE"] = f"{MOUNT}/{name}"
         if app.get("args"):
             app["args"] = [*reading_arguments(variables), *app["args"]]
         else:
@@ -116,7 +113,7 @@ def reading_command(variables: Iterable[str]) -> str:
     """Return the beginning of a `cmd` that reads these variables from their files."""
     return (
         f"for name in {' '.join(variables)}; do "
-        f'if [ -r {SECRETS}/$name ]; then export "$name=$(cat {SECRETS}/$name)"; fi; unset ${{name}}_FILE; '
+        f'if [ -r {MOUNT}/$name ]; then export "$name=$(cat {MOUNT}/$name)"; fi; unset ${{name}}_FILE; '
         "done; "
     )
 
@@ -131,7 +128,7 @@ def reading_arguments(variables: Iterable[str]) -> list[str]:
 
 def secrets_volume(app: str) -> dict[str, str]:
     """Return the volume with the password files of the app with this id."""
-    return {"containerPath": SECRETS, "hostPath": f"{DIRECTORY}/{app.strip('/').replace('/', '.')}", "mode": "RO"}
+    return {"containerPath": MOUNT, "hostPath": f"{DIRECTORY}/{app.strip('/').replace('/', '.')}", "mode": "RO"}
 
 
 def health_check(app: Definition, port: int) -> Definition:

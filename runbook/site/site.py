@@ -21,7 +21,7 @@ from pydantic import PrivateAttr, TypeAdapter, ValidationError, ValidationInfo, 
 
 from runbook import secrets
 from runbook.errors import ParameterError, Problem, SecretError, StepFailed
-from runbook.site import files, mysql_additions, mysql_definition, overrides, rules
+from runbook.site import files, mysql_additions, mysql_definition, overrides, rules, secret_files
 from runbook.site.app_files import Declaration
 from runbook.site.apps import DeclaredApps, apps_of, masked_app
 from runbook.site.effects import unknown_in_apps, without_effect
@@ -367,6 +367,18 @@ class Site(overrides.OverridableSite):
     def check_secrets(self, chapters: Collection[str] | None = None) -> None:
         """Raise ParameterError with all `missing_secrets(chapters)`, if there are any."""
         if problems := self.missing_secrets(chapters):
+            raise ParameterError(problems)
+
+    def check_app_secrets(self, keys: Iterable[str], *, only_files: bool = False) -> None:
+        """Raise ParameterError if a secret of these apps cannot be resolved. `only_files`: of their `secretFiles`."""
+        problems = []
+        for location, reference in secrets.located_references({key: self.apps[key] for key in keys}, ("apps",)):
+            try:
+                if location[2] == secret_files.FIELD or not only_files:
+                    reference.resolve()
+            except SecretError as error:
+                problems.append(self._locate_problem(location, error.message, error.hint or ""))
+        if problems:
             raise ParameterError(problems)
 
     # sections of the user's own chapters

@@ -41,7 +41,7 @@ ORDER = (
     *("test_mysql", "test_registry", "test_registry_web_nodes", "test_adopt_nodes", "test_drift"),
     *("test_set_a_flag", "test_rollback_nodes", "test_facts_nodes"),
     "test_upgrade",
-    *("test_own_apps_nodes", "test_own_cluster", "test_reviewed_plan", "test_planned_writes"),
+    *("test_own_apps_nodes", "test_one_app", "test_own_cluster", "test_reviewed_plan", "test_planned_writes"),
     *("test_tutorial", "test_benchmarks_nodes"),
     "test_backup_nodes",
     *("test_backup_parts_nodes", "test_backup_faults_nodes"),

@@ -30,7 +30,7 @@ from tests.lab.kubernetes.cluster import Cluster, running_cluster
 from tests.lab.kubernetes.proxies import OldNetwork
 from tests.lab.test_export_move import Workstation
 from tests.support import guide
-from tests.support.lab.chapters import is_settled
+from tests.support.lab.chapters import changed, is_settled
 from tests.support.programs import conda_forge
 
 pytestmark = pytest.mark.long(part="export")
@@ -40,7 +40,8 @@ Table = dict[tuple[str, str], str]
 
 SECTION = guide.section("export-the-apps", "Move one app at a time")
 DECIDE, DECIDE_MOVE = map(yaml.safe_load, re.findall(r"(?s)```yaml\n(.*?)```", SECTION))
-SAVE, PREPARE, MOVE, FORWARD, RESTORE, MOVE_BACK = re.findall(r"(?s)```sh\n(.*?)```", SECTION)
+SAVE, PREPARE, MOVE, EXPOSE, FORWARD, RESTORE, MOVE_BACK = re.findall(r"(?s)```sh\n(.*?)```", SECTION)
+(FORWARDER,) = re.findall(r"`cmd: (.*?)`", SECTION)
 GATEWAY_API = os.environ.get("RUNBOOK_CONTRACT_GATEWAY_API")
 
 NAMES = ("web", "api", "db")
@@ -109,6 +110,7 @@ class Move:
     marathon: Marathon
     shell: Workstation
     image: str
+    site_file: Path
     answers: dict[str, Table] = field(default_factory=dict)
     statuses: dict[str, dict[str, str]] = field(default_factory=dict)
 
@@ -133,6 +135,10 @@ class Move:
         self._observe("all on Marathon")
 
         self._carry_out(MOVE, DECIDE_MOVE["apps"])
+        port = self.shell.run(EXPOSE).splitlines()[-1]
+        command = FORWARDER.replace("NODE", self.cluster.nodes["worker1"].address).replace("PORT", port)
+        forwarder = {**definitions(self.image, self.slave)[1], "cmd": command}
+        self.site_file = changed(self.site_file, self.shell.directory, apps={"shop/api": forwarder})
         self._change_marathon(FORWARD)
         self._observe("api has moved")
         self._change_marathon(RESTORE)
@@ -170,8 +176,7 @@ class Move:
         self.give_rules()
 
     def _change_marathon(self, commands: str) -> None:
-        print(self.shell.run(commands))
-        until(lambda: not self.marathon.deployments(), seconds=DEADLINE, pause=1)
+        print(self.shell.run(f"{commands.strip().replace('parameters/mine.yml', str(self.site_file))} --yes"))
         self._follow_marathon()
 
     def _follow_marathon(self) -> None:
@@ -243,9 +248,9 @@ def move(
     (directory / "export").mkdir()
     with running_cluster(lab) as cluster, Marathon.of(site) as marathon, ExitStack() as cleanup:
         url = f"http://{site.having('marathon')[0].address}:{site.marathon.http_port}"
-        variables = {"MARATHON": url, "NODE": cluster.nodes["worker1"].address, "no_proxy": "*"}
+        variables = {"MARATHON": url, "no_proxy": "*"}
         shell = Workstation(directory, cluster.environment | variables, "")
-        result = Move(lab, cluster, marathon, shell, site.image("userland").tag)
+        result = Move(lab, cluster, marathon, shell, site.image("userland").tag, site.file)
         cleanup.callback(proxies.remove, cluster)
         cleanup.callback(cluster.kubectl, "delete", "namespace", DECIDE["namespace"], "--ignore-not-found")
         cleanup.callback(result.remove_from_marathon)

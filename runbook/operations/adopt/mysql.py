@@ -34,6 +34,7 @@ from runbook.site.mysql_definition import (
     with_values,
 )
 from runbook.site.schema import MYSQL_DOES_NOT_START, MYSQL_SYSTEM_DATABASES, MySqlParameters
+from runbook.site.secret_files import MOUNT
 from runbook.site.source import Location
 from runbook.steps.images import repository
 from runbook.views.findings import Finding, Severity
@@ -173,7 +174,7 @@ def _extract_passwords(definition: App, section: dict[str, Any]) -> dict[str, st
 def _remove_password_files(definition: App, name: str) -> bool:
     """Replace the runbook's password files in `definition` with plain variables. Return whether it had them."""
     environment, volume = definition.get("env", {}), additions.secrets_volume(name)
-    variables = [item for item in PASSWORDS if environment.get(f"{item}_FILE") == f"{additions.SECRETS}/{item}"]
+    variables = [item for item in PASSWORDS if environment.get(f"{item}_FILE") == f"{MOUNT}/{item}"]
     if volume not in volumes_of(definition) or not variables or PASSWORDS.keys() & environment.keys():
         return False
     if additions.against_password_files(definition, variables):

@@ -48,8 +48,8 @@ from runbook.services.marathon.instances.restore_guard import DROP_IN
 from runbook.services.registry.replacement import FILES as REGISTRY_FILES
 from runbook.services.syslog.steps import rotation_path
 from runbook.site import HostParameters, Site
-from runbook.site.mysql_additions import DIRECTORY as PASSWORDS
 from runbook.site.roles import ROLE_OF_UNIT
+from runbook.site.secret_files import DIRECTORY as PASSWORDS
 from runbook.steps import Directory, File
 from runbook.store import Backup, BackupWriter
 
@@ -424,7 +424,7 @@ def _find_obstacle(path: PurePosixPath, wanted: ArchivedFile, current: Files) ->
 def _is_secret(path: PurePosixPath, *files: ArchivedFile | None) -> bool:
     """Return whether a file's content must be hidden. A flag file has the bare value, which no pattern would mask."""
     is_private = any(file and not int(file.attributes["mode"], 8) & 0o004 for file in files)
-    return is_private or names_secret_file(path.name)
+    return is_private or path.is_relative_to(PASSWORDS) or names_secret_file(path.name)
 
 
 class _RestoredFile(File):

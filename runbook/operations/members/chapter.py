@@ -30,6 +30,7 @@ from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.deployments import before_interruption
 from runbook.services.common.systems import require_systemd
 from runbook.services.docker.chapter import DockerHosts
+from runbook.services.marathon.apps.steps import write_secret_files
 from runbook.services.marathon.apps.stranded import stranded_tasks
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.instances.steps import flag_source as marathon_flags
@@ -50,6 +51,7 @@ from runbook.services.versions.review import require_installable
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.marathon import canary, foresee_canary
 from runbook.site import HostParameters
+from runbook.site.app_chapters import own_apps
 from runbook.site.arguments import Names, OperationArguments
 from runbook.site.roles import CLUSTER_ROLES, ROLES
 from runbook.steps import Service
@@ -89,6 +91,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
         self._transition = Transition.of(self.site, self.arguments.previous, self.arguments.lost)
         self._chapter_run.reachable = with_former_hosts(self.site, self._transition.previous)
         self.site.check_files([role for role in ROLES if self._transition.joining(role)])
+        if self._transition.joining("mesos_slave"):
+            self.site.check_app_secrets(own_apps(self.site), only_files=True)
 
     @section("1", "What joins and what leaves")
     def overview(self) -> Table:
@@ -171,6 +175,8 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
             docker.load_images()
             if self.site.registry_address is not None:
                 self.include(RegistryChapter, self.site, engines).configure_trust()
+        for key in own_apps(self.site) if joining else ():  # their first task may also need its secrets
+            write_secret_files(self.on(joining), key)
         if affected := (*change.affected("mesos_slave"), *engines):
             self.include(MesosSlaves, self.site, affected).start()
         for host in joining:  # one that an earlier change has drained and removed returns deactivated

@@ -245,15 +245,19 @@ class Marathon(HttpClient):
         except NotFound:
             return None
 
+    def versions(self, name: str) -> list[str]:
+        """Return the versions of an app that Marathon still has, newest first. Raises NotFound."""
+        versions = self._parse_list(self._send("GET", f"{_build_app_path(name)}/versions"), "versions")
+        return sorted(versions, key=datetime.fromisoformat, reverse=True)
+
     def version_before(self, name: str, version: str) -> App | None:
         """Return the last definition of an app before `version`; None if it had none. Raises NotFound."""
-        versions = self._parse_list(self._send("GET", f"{_build_app_path(name)}/versions"), "versions")
-        earlier = [item for item in versions if datetime.fromisoformat(item) < datetime.fromisoformat(version)]
+        earlier = [
+            item for item in self.versions(name) if datetime.fromisoformat(item) < datetime.fromisoformat(version)
+        ]
         if not earlier:
             return None
-        return self._parse_object(
-            self._send("GET", f"{_build_app_path(name)}/versions/{max(earlier, key=datetime.fromisoformat)}"), "id"
-        )
+        return self._parse_object(self._send("GET", f"{_build_app_path(name)}/versions/{earlier[0]}"), "id")
 
     def tasks(self, name: str | None = None) -> list[Json]:
         """Return the tasks of one app, or of all apps."""
@@ -462,9 +466,10 @@ class Marathon(HttpClient):
         """End a deployment where it is: its apps keep their new definitions, and all their tasks."""
         self._send("DELETE", f"/v2/deployments/{quote(deployment, safe='')}", force=True)
 
-    def return_to(self, name: str, version: str) -> AppChange:
-        """Give an app the definition that it had at `version`."""
-        return self._parse_change(name, self._send("PUT", _build_app_path(name), {"version": version}))
+    def return_to(self, name: str, version: str, *, force: bool = False) -> AppChange:
+        """Give an app the definition that it had at `version`, with that number of instances."""
+        answer = self._send("PUT", _build_app_path(name), {"version": version}, force=force or None)
+        return self._parse_change(name, answer)
 
     def delete(self, name: str, *, force: bool = False) -> AppChange:
         """Delete an app and end all its tasks."""

@@ -48,6 +48,7 @@ from runbook.services.marathon.normal_form import (
 )
 from runbook.site import Site, app_fields, read_app
 from runbook.site.apps import masked_app
+from runbook.site.secret_files import with_secret_files
 
 App = dict[str, Any]
 """An app's definition in the form of Marathon's API.
@@ -68,7 +69,7 @@ TASKS = "tasks"
 def app_of(site: Site, name: str) -> App:
     """Return the definition of the app `name` in the parameters, with its absolute id; secrets remain references.
 
-    Raises AppInvalid if the parameters declare no such app.
+    Its `secretFiles` become what Marathon gets of them. Raises AppInvalid if the parameters declare no such app.
     """
     name = name.strip("/")
     if name not in site.apps:
@@ -76,7 +77,7 @@ def app_of(site: Site, name: str) -> App:
             f"{site.file} declares no app {name}",
             f"add {name} under `apps`, or name a declared app; its apps: {', '.join(site.apps) or 'none'}",
         )
-    return {"id": app_id(name), **site.apps[name]}
+    return with_secret_files({"id": app_id(name), **site.apps[name]})
 
 
 def app_from_file(path: str | Path) -> App:
@@ -85,7 +86,7 @@ def app_from_file(path: str | Path) -> App:
     It is validated like an app of the parameters. A relative `file:` is resolved from the directory of the JSON file.
     Raises ParameterError if the file cannot be read, or is not the valid definition of one app.
     """
-    return read_app(path)
+    return with_secret_files(read_app(path))
 
 
 _TASK = re.compile(r"(?P<app>.+?)\.(?:instance-|marathon-)?[0-9a-f]{8}-[0-9a-f-]{27}(?:\._.+|\.\d+)?")

@@ -40,19 +40,19 @@ from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.marathon.apps.fit import registered_hostname
 from runbook.services.marathon.apps.images import image_step
+from runbook.services.marathon.apps.steps import build_secret_steps
 from runbook.services.marathon.definitions import App, tied_to
 from runbook.services.marathon.normal_form import docker_of
 from runbook.services.marathon.questions import app_if_deployed
 from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site
 from runbook.site.mysql_additions import (
-    DIRECTORY,
     password_variables,
     secrets_volume,
     with_additions,
 )
 from runbook.site.mysql_definition import PASSWORDS, filled
-from runbook.steps import Directory, File
+from runbook.steps import Directory
 from runbook.steps.labels import ContainerDirectory
 from runbook.steps.permissions import ClosedToOthers
 
@@ -109,16 +109,6 @@ class DataDirectory(Directory):
         return super().plan_on(host, pending)
 
 
-@dataclass(frozen=True)
-class PasswordFile(File):
-    """A file with a password. It has no backup, so `required` must hold before it is written."""
-
-    required: Sequence[Precondition] = field(default=(), kw_only=True, compare=False, repr=False)
-
-    def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
-        return self.required
-
-
 def data_steps(site: Site) -> tuple[FactStep, ...]:
     """Return the steps of 6.1 for the data directory on `data_host`. They need no secret.
 
@@ -147,18 +137,8 @@ def _build_password_steps(site: Site, required: Sequence[Precondition]) -> tuple
     if not site.improvements.mysql_password_files:
         return ()
     passwords = {name: getattr(site.mysql, PASSWORDS[name]) for name in password_variables(site.mysql)}
-    directory = secrets_directory(site)
-    return (
-        Directory(DIRECTORY, mode="0700"),
-        Directory(directory, mode="0700"),
-        *(
-            PasswordFile(
-                f"{directory}/{name}", f"{reference.resolve().reveal()}\n", mode="0600", secret=True, required=required
-            )
-            for name, reference in passwords.items()
-        ),
-        ContainerDirectory(directory, tuple(f"{directory}/{name}" for name in passwords)),  # the container mounts it
-    )
+    contents = {name: f"{reference.resolve().reveal()}\n" for name, reference in passwords.items()}
+    return build_secret_steps(secrets_directory(site), contents, required=required)
 
 
 @dataclass(frozen=True)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import datetime
+
 from runbook.cluster.cluster import Cluster, client_question, question
 from runbook.errors import ServiceError
 from runbook.services.common.http.client import Timeouts
@@ -31,3 +33,10 @@ def _connect(cluster: Cluster) -> Registry:
 ping_registry = client_question(_connect, Registry.ping)
 image_digest = client_question(_connect, Registry.find_digest)
 image_manifest = client_question(_connect, Registry.manifest)
+
+
+@question
+def image_build_time(cluster: Cluster, repository: str, reference: str) -> datetime | None:
+    """Return when an image was built; None if it does not state that. Raises ServiceError and SecretError."""
+    with _connect(cluster) as registry:
+        return registry.image_config(repository, registry.manifest(repository, reference)).created

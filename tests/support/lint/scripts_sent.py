@@ -90,6 +90,7 @@ from runbook.services.docker.steps import undeclared_images
 from runbook.services.marathon.apps import temporary
 from runbook.services.marathon.apps.drill_kills import note_kill
 from runbook.services.marathon.apps.recovery import CrashDrill
+from runbook.services.marathon.apps.steps import UnusedSecrets
 from runbook.services.marathon.chapter import MarathonChapter
 from runbook.services.marathon.instances import restore_guard
 from runbook.services.marathon.instances import steps as marathon_steps
@@ -241,6 +242,7 @@ def steps_of(site: Site) -> Iterator[FactStep]:
     yield from docker_steps.drift(site)
     yield from mysql_steps.preparation(site)
     yield mysql_steps.retired_secrets(site)
+    yield UnusedSecrets(site, "/shop/web", ())
     yield registry_steps.image(site)
     yield from registry_steps.container_steps(site, certificate)
     yield registry_steps.container(site, read_only=True, note="read-only")
@@ -334,6 +336,7 @@ CHANGES: Mapping[type[FactStep], tuple[Change, ...]] = {
         Change("", actions=("mesos-1-S0.x",)),
     ),
     mysql_steps.RetiredSecrets: (Change("remove"),),
+    UnusedSecrets: (Change("remove", actions=("/etc/runbook/app_shop_web/it's one",)),),
     Installation: (Change("install"),),
     ReportOnlyStep: (),
     SafePaths: (Change("", actions=("mode of /etc/x", "owner of /etc/it's one", "owner of /var/lib/zookeeper")),),

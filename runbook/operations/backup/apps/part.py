@@ -48,6 +48,7 @@ from runbook.services.marathon.apps.completeness import is_complete, with_known_
 from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp
 from runbook.services.marathon.apps.own_apps import NAMED, dependency_runs
 from runbook.services.marathon.apps.shared_data import DataWriters
+from runbook.services.marathon.apps.steps import require_secret_files
 from runbook.services.marathon.client import Json, Marathon
 from runbook.services.marathon.definitions import STATE, App, field_values, without_fields
 from runbook.services.marathon.model import MarathonApp
@@ -299,6 +300,8 @@ class AppDefinitions(RestorablePart):
             return
         if replanned.sends and replanned != item:
             raise StepFailed("not changed, because its definition or its tasks changed since the plan")
+        if replanned.starts:
+            require(require_secret_files(self.site, app.definition))
         if replanned.deletes:
             deletion = AbsentApp(self.site, app.id)
             deletion.verify(marathon, None, deletion.apply(marathon, deletion.foreseen()))

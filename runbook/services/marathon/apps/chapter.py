@@ -49,7 +49,7 @@ class ChapterWithApps(Chapter):
         if not self.site.having("marathon"):
             return ApplyResult(name, self.mode, ())
         with AppListing.of(self.site) as listing:
-            rollout = AppRollout(self.site, self._own_keys, self.mode, self.hosts().approval, listing)
+            rollout = AppRollout(self.hosts(), self._own_keys, listing)
             removed = self._remove_leftover(listing)
             result = rollout.execute(name)
         return replace(result, results=(*removed, *result))

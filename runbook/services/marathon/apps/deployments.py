@@ -46,6 +46,7 @@ from runbook.services.marathon.apps.replacing import (
 )
 from runbook.services.marathon.apps.rollback import rollback_hint
 from runbook.services.marathon.apps.shared_data import DataWriters
+from runbook.services.marathon.apps.steps import require_secret_files
 from runbook.services.marathon.apps.unserving import end_unserving
 from runbook.services.marathon.apps.validity import require_addressable, require_valid
 from runbook.services.marathon.client import ELECTING, AppChange, Marathon
@@ -171,7 +172,11 @@ class AppStep(ApiStep[Marathon, State]):
     def _require_startable(self, client: Marathon, transition: AppTransition) -> Sequence[Precondition]:
         if transition.desired is None or not transition.starts:
             return ()
-        return (*require_whole_data(self.site, client, transition.desired), *transition.require_new_image(self.site))
+        return (
+            *require_whole_data(self.site, client, transition.desired),
+            *require_secret_files(self.site, transition.desired),
+            *transition.require_new_image(self.site),
+        )
 
     def _require_as_planned(self, transition: AppTransition, change: Change) -> Sequence[Precondition]:
         """Return a failing precondition if the change now concerns other data or tasks than planned."""
@@ -282,12 +287,14 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
         """
         names = names_of_secrets(self.app)
         exposed = [name for name, value in self.app.get("env", {}).items() if any(references(value, names))]
-        if self.name == app_id(self.site.mysql.app) and not self.site.improvements.mysql_password_files:
+        is_mysql = self.name == app_id(self.site.mysql.app)
+        if is_mysql and not self.site.improvements.mysql_password_files:
             exposed = [name for name in exposed if name not in PASSWORDS]  # the parameters have decided so
         if exposed:
+            way = "mount it as a file instead" if is_mysql else "move it to `secretFiles` (docs/how-to/own-apps.md)"
             self._emit_warning(
                 f"env {', '.join(exposed)} contains a secret that is readable in Marathon's API and web UI, in "
-                "ZooKeeper and by `docker inspect`: mount the secret as a file instead, as chapter 6 does"
+                f"ZooKeeper and by `docker inspect`: {way}"
             )
         if ignored := client.dropped_fields(self.app):
             self._emit_warning(
@@ -476,6 +483,10 @@ class AbsentApp(NamedAppStep[App | None]):
 
     def read(self, client: Marathon) -> App | None:
         return client.find(self.name)
+
+    def require_own_deployments(self, client: Marathon, app: App) -> None:
+        """Raise StepFailed if a deployment of the app also changes others, which `force` would leave half changed."""
+        require_replaceable(with_deployments(client, app))
 
     def plan(self, state: App | None) -> Change | None:
         """Return the deletion with its gate and the tasks that it ends; None if the app does not exist."""

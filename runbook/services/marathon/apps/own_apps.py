@@ -7,17 +7,19 @@ of its own, so that its gate, its result and its failure concern that app alone.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
 from runbook._util.wording import first, plural
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition, check
-from runbook.engine.gates.approval import Approval
+from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode, Status
 from runbook.engine.results import ApplyResult, StepResult
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, ServiceError, StepFailed
 from runbook.run.resuming.scope import Scope
+from runbook.secrets import reveal
 from runbook.services.marathon.apps.completeness import (
     app_state,
     is_complete,
@@ -29,14 +31,19 @@ from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.apps.deployments import DeployedApp, only_scales
 from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.apps.listing import AppListing
+from runbook.services.marathon.apps.next_start import require_image_at_start
+from runbook.services.marathon.apps.replacing import record_start, with_deployments
 from runbook.services.marathon.apps.room import Room
 from runbook.services.marathon.apps.shared_data import DataWriters
+from runbook.services.marathon.apps.steps import list_outdated_tasks, remove_unused_secrets, write_secret_files
 from runbook.services.marathon.apps.validity import require_free_id
-from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import App, AppDifference, app_of
+from runbook.services.marathon.client import AppChange, Marathon
+from runbook.services.marathon.definitions import TASKS, App, AppDifference, app_of
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import apps_table
 from runbook.site import Site
+from runbook.site.secret_files import FIELD, list_secret_files
 from runbook.steps import api
 
 NAMED = 20
@@ -51,17 +58,46 @@ class OwnApp(DeployedApp):
 
     With `room`, the summary also states whether the new tasks fit. Each plan then takes from that room.
     With `listing`, a plan refuses an id that clashes with those of the listed apps.
+    `alone`: no other step of the run deploys its dependencies or provides its image.
+    `outdated`: the ids of the tasks that started before their secret files were written. They are a difference.
     """
 
     gated: bool = field(default=True, kw_only=True)
     room: Room | None = field(default=None, kw_only=True)
     listing: AppListing | None = field(default=None, kw_only=True, compare=False)
+    alone: bool = field(default=False, kw_only=True)
+    outdated: frozenset[str] = field(default=frozenset(), kw_only=True)
 
     @property
     def dependencies(self) -> list[str]:
         """The ids of the apps that must run first, also by a dependency of the app's group."""
         key = self.name[1:]
         return [app_id(name) for name in (*self.site.app_needs(key), *self.site.undeclared_dependencies(key))]
+
+    def read(self, client: Marathon) -> tuple[App | None, list[AppDifference]]:
+        current, differences = super().read(client)
+        if current is not None and self._needs_restart(current, differences):
+            current = with_deployments(client, current)
+            differences = [*differences, AppDifference(TASKS, "older than their secrets", "up to date")]
+        return current, differences
+
+    def _needs_restart(self, current: App, differences: Sequence[AppDifference]) -> bool:
+        """Return whether an `outdated` task would outlive the removal of these differences."""
+        has_outdated = any(task["id"] in self.outdated for task in current["tasks"])
+        return has_outdated and only_scales(differences) and self.app.get("instances") != 0
+
+    def transition(self, current: App) -> AppTransition:
+        transition = super().transition(current)
+        return replace(transition, restarts=transition.restarts or self._needs_restart(current, ()))
+
+    def request(self, client: Marathon) -> AppChange:
+        """Create or update the app. If that replaces no `outdated` task, wait for it, and restart the app."""
+        current, differences = client.compare(self.app)
+        if current is None or not self._needs_restart(current, differences):
+            return super().request(client)
+        if differences:
+            self.verify(client, None, record_start(super().request(client)))
+        return client.restart(self.name, force=self._may_force(client))
 
     def plan(self, state: tuple[App | None, list[AppDifference]]) -> Change | None:
         """Return the change with its cost in the summary, or None. Count its new tasks as used in `room`."""
@@ -82,19 +118,23 @@ class OwnApp(DeployedApp):
         super().validate(state)
         if self.listing is not None and state[0] is None:
             require_free_id(self.name, self.listing.by_id())
-        names, mysql = list(self.site.undeclared_dependencies(self.name[1:])), self.site.mysql
-        if mysql.image not in self.site.images and app_id(mysql.app) in self.dependencies:
-            names.append(app_id(mysql.app))
-        for name in names:
+        deployed = {app_id(key) for key in self.site.apps}
+        if self.site.mysql.image in self.site.images:
+            deployed.add(app_id(self.site.mysql.app))
+        for name in (name for name in self.dependencies if self.alone or name not in deployed):
             with Marathon.of(self.site) as marathon:
-                if (outcome := dependency_runs(marathon, name)).final:
-                    raise StepFailed(f"{self.name} cannot start: {outcome.text}", outcome.hint)
+                outcome = dependency_runs(marathon, name)
+            if outcome.final or (self.alone and not outcome.holds):
+                raise StepFailed(f"{self.name} cannot start: {outcome.text}", outcome.hint)
 
     def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
         """Return a wait for each dependency to be rolled out, followed by the base class's check of the app's data."""
         probes = ((name, partial(dependency_runs, client, name)) for name in self.dependencies)
         waits = (Precondition(f"{name} runs before {self.name}", probe) for name, probe in probes)
-        return *waits, *super().preconditions(client, change)
+        app = MarathonApp.of(self.app)
+        is_new = self.alone and app.instances and client.find(self.name) is None
+        image = require_image_at_start(self.site, app) if is_new else ()
+        return *waits, *image, *super().preconditions(client, change)
 
 
 def dependency_runs(marathon: Marathon, name: str) -> CheckOutcome:
@@ -102,7 +142,7 @@ def dependency_runs(marathon: Marathon, name: str) -> CheckOutcome:
     app = marathon.find(name)
     apps = [app] if app else [member for member in marathon.apps_with_tasks() if member["id"].startswith(f"{name}/")]
     if not apps:
-        hint = "roll out the chapter of that app first, add it to the parameters, or remove the dependency"
+        hint = "deploy that app first, add it to the parameters, or remove the dependency"
         return CheckOutcome(False, f"Marathon has no app or group {name}", hint=hint, final=True)
     if waiting := [member for member in apps if not is_rolled_out(member)]:
         return CheckOutcome(
@@ -115,12 +155,16 @@ class AppRollout:
     """One run over the apps with these keys, which are in the order of their dependencies.
 
     Creating it raises SecretError if a secret of an app cannot be resolved, before any app is changed.
+    `hosts`: all hosts of the site, in the mode of the run. `alone`: see `OwnApp`.
     """
 
-    def __init__(self, site: Site, keys: Iterable[str], mode: Mode, approval: Approval, listing: AppListing) -> None:
-        self._site, self._mode, self._approval, self._listing = site, mode, approval, listing
-        room = Room(lambda: slaves_of(site)) if mode is Mode.PLAN else None
-        self._steps = [OwnApp(site, app_of(site, key), room=room, listing=listing) for key in keys]
+    def __init__(self, hosts: Hosts, keys: Sequence[str], listing: AppListing, *, alone: bool = False) -> None:
+        site = hosts.site
+        self._hosts, self._site, self._mode, self._listing = hosts, site, hosts.mode, listing
+        room = Room(lambda: slaves_of(site)) if hosts.mode is Mode.PLAN else None
+        self._steps = [OwnApp(site, app_of(site, key), room=room, listing=listing, alone=alone) for key in keys]
+        reveal([site.apps[key].get(FIELD) for key in keys])
+        self._results: list[StepResult] = []
         self._writers = DataWriters.of_rollout(site, listing)
         self._errors: dict[str, RunbookError] = {}
         self._stopped: set[str] = set()  # the apps that failed or were refused, and those that depend on them
@@ -133,41 +177,60 @@ class AppRollout:
         ApplyFailed is raised, or GateRefused if only gates were refused. In apply mode, ServiceError is raised at once
         if Marathon does not answer.
         """
-        result = ApplyResult(name, self._mode, tuple(map(self._run_or_skip, self._steps)))
-        if self._mode is Mode.VERIFY and result.having(Status.OK, Status.WOULD_CHANGE):
+        for step in self._steps:
+            self._run_or_skip(step)
+        result = ApplyResult(name, self._mode, tuple(self._results))
+        compared = result.having(Status.OK, Status.WOULD_CHANGE)
+        if self._mode is Mode.VERIFY and any(item.host == OwnApp.service for item in compared):
             self._check_instances()
         if self._errors:
             raise self._combine_errors(result)
         return result
 
-    def _run_or_skip(self, step: OwnApp) -> StepResult:
-        """Run an app's step, or skip it if a dependency has stopped, and return the recorded result.
+    def _run_or_skip(self, step: OwnApp) -> None:
+        """Run an app's steps, or skip it if a dependency has stopped, and add the recorded results to `_results`.
 
         A failed app is added to `_errors`, and a failed or skipped one to `_stopped`.
         """
         if stopped := sorted(self._stopped.intersection(step.dependencies)):
             self._stopped.add(step.name)
             reason = f"it depends on {', '.join(stopped)}, whose change was not made or failed"
-            return StepResult(step.service, step.label, Status.SKIPPED, reason).record()
+            self._results.append(StepResult(step.service, step.label, Status.SKIPPED, reason).record())
+            return
         try:
-            (result,) = self._run_step(step)
+            self._run_with_secret_files(step)
         except _OF_ONE_APP as error:
             if isinstance(error, api.SILENT):
                 raise
             self._errors[step.name] = error
             self._stopped.add(step.name)
             if isinstance(recorded := getattr(error, "result", None), ApplyResult):
-                return recorded.results[0]
-            return StepResult(step.service, step.label, Status.FAILED, str(error))  # `api.run` has recorded it
-        return result
+                self._results += recorded
+            else:  # `api.run` has recorded it
+                self._results.append(StepResult(step.service, step.label, Status.FAILED, str(error)))
+
+    def _run_with_secret_files(self, step: OwnApp) -> None:
+        """Write an app's secret files, run its step, and remove the files that it no longer needs."""
+        written = write_secret_files(self._hosts, step.name[1:])
+        self._results += written
+        current = None
+        with suppress(ServiceError):  # the step waits for an election, or records the error
+            current = self._listing.by_id().get(step.name)
+        if current and list_secret_files(step.app):
+            step = replace(step, outdated=list_outdated_tasks(self._hosts, current, written))
+        result = self._run_step(step)
+        self._results += result
+        has_files = list_secret_files(step.app) or (current and list_secret_files(current))
+        if has_files and not (result.failed or result.having(Status.SKIPPED)):
+            self._results += remove_unused_secrets(self._hosts, step.name, step.app)
 
     def _run_step(self, step: OwnApp) -> ApplyResult:
         """Apply the step if the mode is apply and the app needs work; otherwise only compare with the listing."""
         if self._mode is Mode.APPLY and self._needs_work(step):
-            return step.run(self._mode, self._approval)
+            return step.run(self._mode, self._hosts.approval)
         step = replace(step, writers=self._writers)
         # An apply that has nothing to change or to wait for records what `verify` would.
-        return api.run(step, self._listing, Mode.PLAN if self._mode is Mode.PLAN else Mode.VERIFY, self._approval)
+        return api.run(step, self._listing, Mode.PLAN if self._mode is Mode.PLAN else Mode.VERIFY, self._hosts.approval)
 
     def _needs_work(self, step: OwnApp) -> bool:
         """Return whether the app is missing, differs, is not rolled out, or cannot be read; False under `--hosts`."""
@@ -177,7 +240,7 @@ class AppRollout:
             current, differences = self._listing.compare(step.app)
         except ServiceError:
             return True  # the step waits for an election, or records the error
-        return current is None or bool(differences) or not is_rolled_out(current)
+        return current is None or bool(differences or step.outdated) or not is_rolled_out(current)
 
     def _check_instances(self) -> None:
         """Record the check that the existing own apps run all their instances. A missing app is drift already."""
@@ -213,7 +276,9 @@ class AppRollout:
         if dependent := sorted(self._stopped - self._errors.keys()):
             lines.append(f"not changed, because they depend on the apps above: {first(dependent, NAMED)}")
         kind = GateRefused if all(isinstance(error, GateRefused) for error in self._errors.values()) else ApplyFailed
-        return kind("\n".join(lines), "then rerun the chapter; apps that are up to date are left alone", result=result)
+        return kind(
+            "\n".join(lines), "then repeat this command; apps that are up to date are left alone", result=result
+        )
 
 
 def undeclared(site: Site, apps: Iterable[str]) -> list[str]:

@@ -44,8 +44,8 @@ from runbook.services.mysql.host_cache import VARIABLES, count_allowed_errors
 from runbook.services.mysql.rules.messages import LOG
 from runbook.services.mysql.rules.server import containers, deployed, finding
 from runbook.services.mysql.steps import data_host
-from runbook.site.mysql_additions import SECRETS
 from runbook.site.mysql_definition import ROOT_PASSWORD, is_on_host_network, server_mapping
+from runbook.site.secret_files import MOUNT
 from runbook.views.findings import Finding, Severity
 
 LONG = 10
@@ -65,7 +65,7 @@ _MARIADB_WRITES_UP_TO = 4
 
 def _build_root_command(statement: str) -> str:
     """Return the command that runs a statement with the client and the password that the container has."""
-    password = f"${{{{{ROOT_PASSWORD}:-$(cat {SECRETS}/{ROOT_PASSWORD})}}}}"
+    password = f"${{{{{ROOT_PASSWORD}:-$(cat {MOUNT}/{ROOT_PASSWORD})}}}}"
     client = "$(command -v mysql || command -v mariadb)"
     return f"docker exec {{container}} sh -c 'MYSQL_PWD={password} {client} -u root -e \"{statement}\"'"
 

@@ -27,6 +27,7 @@ from runbook.errors import (
 )
 from runbook.hosts.facts import Unknown
 from runbook.records import journal
+from runbook.services.marathon.apps.steps import SecretFile
 from runbook.services.marathon.definitions import App
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.model import ClusterState
@@ -310,7 +311,7 @@ def test_refused_password_fails_the_plan_and_is_not_stored(
 ) -> None:
     MySqlServer.session.configure_mock(side_effect=LoginRefused("Access denied"))
     chapter = open_chapter(cluster.text(), "plan")
-    files = [step for step in chapter._build_preparation_steps() if isinstance(step, steps.PasswordFile)]
+    files = [step for step in chapter._build_preparation_steps() if isinstance(step, SecretFile)]
     assert [claim.probe().holds for file in files for claim in file.preconditions("node1", Change(""))] == [False] * 2
     chapter.deploy_app()
     with pytest.raises(ChapterFailed, match="Access denied"):

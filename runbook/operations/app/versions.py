@@ -1,0 +1,129 @@
+"""The versions that Marathon keeps of an app. It makes one for each change, also for a scaling and a restart."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+from runbook._util.wording import first
+from runbook.cluster.cluster import Cluster
+from runbook.errors import StepFailed
+from runbook.secrets import MASK, Secret, located_references
+from runbook.secrets.recognition import may_have_been_secret
+from runbook.services.marathon.definitions import STATE, App, AppDifference, differences, without_fields
+from runbook.services.marathon.normal_form import docker_of
+from runbook.services.marathon.questions import answering_client, app_if_deployed, app_versions, definition_at
+from runbook.site import Site
+from runbook.site.mysql_definition import value_at, with_values
+from runbook.site.secret_files import FIELD, list_secret_files, without_secret_files
+from runbook.site.source import Location
+
+
+@dataclass(frozen=True)
+class AppHistory:
+    """An app with its tasks, and its `definitions` by version, newest first. `declared`: its parameters, if any."""
+
+    current: App
+    definitions: dict[str, App]
+    declared: App
+
+    @classmethod
+    def ask(cls, site: Site, name: str) -> AppHistory | None:
+        """Return the history of an app; None if Marathon has no such app. Raises ServiceError."""
+        with Cluster(site) as cluster:
+            if (current := app_if_deployed(cluster, name)) is None:
+                return None
+            stored = {version: definition_at(cluster, name, version) for version in app_versions(cluster, name)}
+        definitions = {version: without_fields(app, STATE) for version, app in stored.items() if app}
+        return cls(current, definitions, dict(site.apps.get(name[1:], {})))
+
+    @property
+    def _secret_places(self) -> list[Location]:
+        """The places at which the parameters put a secret into Marathon's definition."""
+        return [place for place, _ in located_references(self.declared) if place[0] != FIELD]
+
+    def hide_secrets(self, difference: AppDifference) -> AppDifference:
+        """Return a difference whose new side comes from Marathon too, and so may have a former secret in plain text."""
+        field, old, new = difference.field, difference.current, difference.desired
+        paths = (re.sub(r"\.(\d+)", r"[\1]", ".".join(map(str, place))) for place in self._secret_places)
+        if any(f"{path}.".startswith((f"{field}.", f"{field}[")) for path in paths):
+            return AppDifference(field, old and Secret(str(old)), new and Secret(str(new)))
+        if difference.top_field != "env" or not isinstance(new, str):
+            return difference
+        if isinstance(old, str) and not may_have_been_secret(field.removeprefix("env."), new, old):
+            return difference
+        return replace(difference, desired=Secret(new))
+
+    def compare(self, old: App, new: App) -> list[AppDifference]:
+        """Return what differs between two definitions, masked."""
+        return [self.hide_secrets(difference) for difference in differences(new, without_fields(old, STATE))]
+
+    def describe_versions(self) -> Iterator[tuple[str, int, list[str]]]:
+        """Yield each version with its instances, and what it has changed."""
+        versions = list(self.definitions.items())
+        for (version, app), (_, before) in zip(versions, [*versions[1:], ("", None)], strict=False):
+            changes = ["the oldest that Marathon has"]
+            if before is not None:
+                changes = [str(difference) for difference in self.compare(before, app)] or ["restart"]
+            yield version, app["instances"], changes
+
+    def find_previous(self) -> str:
+        """Return the newest version with another definition than the present one. Raises StepFailed without one."""
+        for version, app in self.definitions.items():
+            if self.compare(self.current, without_fields(app, ["instances"])):
+                return version
+        raise StepFailed(f"Marathon has no earlier definition of {self.current['id']}", "edit the app, and deploy it")
+
+    def build_target(self, version: str) -> App:
+        """Return the definition of a version with the present instances, and the present secrets in `env`.
+
+        The former number may not carry today's load, and a former password may have been revoked. Raises StepFailed.
+        """
+        if (app := self.definitions.get(version)) is None:
+            message = f"Marathon has no version {version} of {self.current['id']}"
+            raise StepFailed(message, f"name one that it still has: {first(list(self.definitions), 5)}")
+        places = (place for place in self._secret_places if place[0] == "env" and value_at(app, place))
+        kept = {place: secret for place in places if (secret := value_at(self.current, place))}
+        return with_values(app, {**kept, ("instances",): self.current["instances"]})
+
+    def list_edits(self, site: Site, target: App) -> list[str]:
+        """Return the edits, each with its file and line, after which the app's declaration agrees with `target`."""
+        (declaration,) = (item for item in site.app_declarations if f"/{item.key}" == target["id"])
+        files, declared_files = set(list_secret_files(target)), set(self.declared.get(FIELD, ()))
+        if declared_files or not list_secret_files({"id": target["id"], **self.declared}):  # `adopt` writes them out
+            target = without_secret_files(target)
+        else:
+            files = set()
+        known = {place: value_at(target, place) or MASK for place in self._secret_places}  # none is resolved
+        declared = without_fields({"id": target["id"], **with_values(self.declared, known)}, [FIELD])
+        with Cluster(site) as cluster:
+            marathon = answering_client(cluster)
+            declared, dropped = marathon.sendable(declared, target), marathon.dropped_fields(declared)
+        differing = differences(without_fields(declared, dropped), without_fields(target, dropped))
+        edits = [self.hide_secrets(_reverse_difference(item, declared, target)) for item in differing]
+        edits += [AppDifference(f"{FIELD}.{name}", Secret(name), None) for name in sorted(declared_files - files)]
+        edits += [AppDifference(f"{FIELD}.{name}", None, Secret(name)) for name in sorted(files - declared_files)]
+
+        def describe_edit(edit: AppDifference) -> str:
+            parts = (int(part) if part.isdecimal() else part for part in re.findall(r"[^.\[\]]+", edit.field))
+            place = declaration.file.problem((*declaration.location, *parts), "", "").place
+            if edit.desired is None:
+                return f"{place}: remove {edit.field}"
+            if isinstance(edit.desired, Secret):
+                return f"{place}: set {edit.field} as it was in that version; the value may be a secret"
+            return f"{place}: set {replace(edit, current=None).diff[1:].rstrip()}"
+
+        return [describe_edit(edit) for edit in edits]
+
+
+def _reverse_difference(difference: AppDifference, declared: App, target: App) -> AppDifference:
+    """Return the difference from the declaration to `target`, with the field named as the declaration has it."""
+    field, value = difference.field, difference.current
+    if field == "networks" and "networks" not in target:
+        return AppDifference(
+            "container.docker.network", docker_of(declared).get("network"), docker_of(target).get("network")
+        )
+    if field.startswith("container.portMappings") and "portMappings" not in (declared.get("container") or {}):
+        field = field.replace("container.", "container.docker.", 1)
+    return AppDifference(field, difference.desired, value)

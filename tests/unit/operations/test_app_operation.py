@@ -1,0 +1,173 @@
+"""The operation `app` with a Marathon on the loopback. The secret files on hosts are in tests/lab/test_one_app.py."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+import tenacity
+
+from runbook.chapters import AppOperation
+from runbook.engine.choices import Choices
+from runbook.engine.results import ApplyResult
+from runbook.errors import GateRefused, ParameterError, StepFailed
+from runbook.records import journal
+from tests.support.doubles.marathon import FakeMarathon, marathon_site, parameters
+from tests.support.samples.capacity import capacity_of
+from tests.support.samples.marathon_answers import in_11
+
+Json = dict[str, Any]
+WEB: Json = {"cmd": "serve 2", "cpus": 0.1, "mem": 16}
+PINNED: Json = {"constraints": [["hostname", "CLUSTER", "127.0.0.1"]]}
+
+
+def with_volume(**volume: Any) -> Json:
+    volumes = [{"containerPath": "d", "mode": "RW", **volume}]
+    return {**WEB, **PINNED, "container": {"type": "DOCKER", "docker": {"image": "shop:1"}, "volumes": volumes}}
+
+
+def version(number: int) -> str:
+    return f"2016-05-0{number}T00:00:00.000Z"
+
+
+@dataclass
+class OneApp:
+    """A fake Marathon, and the operation on its app /web."""
+
+    file: Path
+    port: int
+    fake: FakeMarathon
+    operation: Any = None
+
+    def has(self, *definitions: Json) -> None:
+        """Give the app these versions, the oldest first."""
+        numbered = enumerate(definitions, 1)
+        self.fake.versions["/web"] = {
+            version(n): in_11({"id": "web", **app}, version=version(n)) for n, app in numbered
+        }
+        self.fake.put({"id": "web", **definitions[-1]})
+
+    def open(self, action: str, apps: Json, mode: str = "apply", more: str = "", **arguments: Any) -> AppOperation:
+        self.file.write_text(f"{parameters(self.port)}{more}apps: {json.dumps(apps, indent=1)}\n")
+        self.operation = AppOperation.open(self.file, mode, action=action, **{"app": "web", **arguments})
+        opened: AppOperation = self.operation
+        return opened
+
+    def recorded(self, kind: str) -> list[Any]:
+        return [entry for entry in journal.read(self.operation.directory / journal.NAME) if entry["event"] == kind]
+
+
+@pytest.fixture
+def web(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[OneApp]:
+    slaves = capacity_of({"slaves": [{"id": "S", "hostname": "127.0.0.1", "resources": {}}], "frameworks": []})
+    monkeypatch.setattr(tenacity, "stop_after_delay", lambda _: tenacity.stop_after_attempt(1))
+    monkeypatch.setattr("runbook.services.marathon.apps.data.find_image_volumes", lambda *_: {})
+    monkeypatch.setattr("runbook.operations.app.steps.slaves_of", lambda site: slaves)
+    monkeypatch.setattr(
+        "runbook.operations.app.chapter.remove_unused_secrets", lambda hosts, *_: ApplyResult("", hosts.mode, ())
+    )
+    with marathon_site() as (site, fake):
+        running = OneApp(working_directory / "site.yml", site.marathon.http_port, fake)
+        yield running
+        if running.operation:
+            running.operation.close()
+
+
+def test_deploy_changes_one_app_and_needs_only_its_secrets(web: OneApp) -> None:
+    other = {**WEB, "env": {"KEY": {"secret": "env:NOT_SET_FOR_OTHER"}}}
+    web.fake.versions["/web"] = {}
+    web.open("deploy", {"web": WEB, "other": other}).change()
+    assert list(web.fake.apps) == ["/web"]
+    web.operation.close()
+    with pytest.raises(ParameterError, match="NOT_SET_FOR_OTHER"):
+        web.open("deploy", {"other": other}, app="other")
+
+
+def test_a_plan_fails_if_a_declared_dependency_does_not_run(web: OneApp) -> None:
+    web.open("deploy", {"web": {**WEB, "dependencies": ["/db"]}, "db": WEB}, "plan").change()
+    (step,) = web.recorded("step")
+    assert step["status"] == "failed"
+    assert "/web cannot start: Marathon has no app or group /db" in step["summary"]
+
+
+@pytest.mark.parametrize("action", ["deploy", "revert", "retire"])
+def test_mysql_is_left_to_its_chapter(web: OneApp, action: str) -> None:
+    images = f"images: {{mysql: {{tag: 'mysql:5.7', file: m.tar, sha256: '{'0' * 64}'}}}}\n"
+    with pytest.raises(ParameterError, match="only chapter 6 guards"):
+        web.open(action, {}, more=images, app="mysql")
+
+
+def test_revert_skips_scalings_keeps_the_instances_and_names_the_edit(web: OneApp) -> None:
+    web.has({**WEB, "cmd": "serve 1"}, WEB, {**WEB, "instances": 3})
+    web.open("revert", {"web": WEB}, approve_all=True).change()
+    assert (web.fake.apps["/web"]["cmd"], web.fake.apps["/web"]["instances"]) == ("serve 1", 3)
+    assert [entry["value"] for entry in web.recorded("chosen")] == [version(1)]
+    line = web.file.read_text().splitlines().index('  "cmd": "serve 2",') + 1
+    assert web.recorded("conclusion")[0]["commands"] == [f'{web.file}:{line}: set cmd: "serve 1"']
+
+
+def test_revert_takes_the_version_of_its_plan(web: OneApp) -> None:
+    web.has({**WEB, "cmd": "serve 0"}, {**WEB, "cmd": "serve 1"}, WEB)
+    operation = web.open("revert", {}, approve_all=True)
+    operation.choices = Choices({"version": version(1)})
+    operation.change()
+    assert web.fake.sent == [{"version": version(1)}]
+
+
+def test_revert_keeps_the_present_secret_and_records_no_former_one(web: OneApp) -> None:
+    former = {**WEB, "cmd": "serve 1", "env": {"SEED": "1111-2222", "GONE": "former-value"}}
+    web.has(former, {**WEB, "env": {"SEED": "1111-3333"}})
+    operation = web.open("revert", {"web": {**WEB, "env": {"SEED": {"secret": "env:NOT_SET"}}}}, approve_all=True)
+    shown = operation.show_versions().cells.to_json()
+    operation.change()
+    assert web.fake.apps["/web"]["env"] == {"SEED": "1111-3333", "GONE": "former-value"}
+    shown += (operation.directory / journal.NAME).read_text()
+    assert "env.SEED" in shown
+    assert [text for text in ("1111-", "former-value") if text in shown] == []
+
+
+@pytest.mark.parametrize(
+    ("versions", "arguments", "error", "message"),
+    [
+        ([WEB, {**WEB, "instances": 2}], {}, StepFailed, "no earlier definition"),
+        ([WEB], {"version": version(7)}, StepFailed, "has no version"),
+        ([{**WEB, "mem": 8}, WEB], {}, GateRefused, "change-app"),
+        ([with_volume(hostPath="/srv/a"), with_volume(hostPath="/srv/b")], {}, GateRefused, "move-app-data"),
+        ([{**WEB, "constraints": [["hostname", "CLUSTER", "gone"]]}, WEB], {}, StepFailed, "not a registered slave"),
+        ([WEB, {**WEB, "user": "shop", "instances": 2}], {}, StepFailed, "an update cannot remove user"),
+    ],
+)
+def test_revert_is_refused(web: OneApp, versions: list[Json], arguments: Json, error: Any, message: str) -> None:
+    web.has(*versions)
+    with pytest.raises(error, match=message):
+        web.open("revert", {}, **arguments).change()
+    assert web.fake.sent == []
+
+
+@pytest.mark.parametrize(
+    ("volume", "fate"),
+    [({"hostPath": "/srv/a"}, "data in /srv/a stays on node1"), ({"persistent": {"size": 1}}, "volume d is lost")],
+)
+def test_retire_names_the_fate_of_the_data_at_its_gate(web: OneApp, volume: Json, fate: str) -> None:
+    web.has(with_volume(**volume))
+    web.open("retire", {}, more="backups: {exclude: [/web]}\n", approve_all=True).change()
+    (gate,), (conclusion,) = web.recorded("gate"), web.recorded("conclusion")
+    assert (web.fake.apps, gate["name"]) == ({}, "delete-app")
+    assert fate in gate["question"]
+    assert fate in conclusion["verdict"]
+    assert "Remove /web from backups.exclude" in conclusion["verdict"]
+
+
+@pytest.mark.parametrize(
+    "user", [{"dependencies": ["/web"]}, {"container": {"docker": {"image": "127.0.0.1:5000/shop:1"}}}]
+)
+def test_retire_refuses_an_app_that_another_needs(web: OneApp, user: Json) -> None:
+    web.has({**WEB, "env": {"REGISTRY_HTTP_ADDR": ":5000"}})
+    web.fake.put({"id": "user", **WEB, **user})
+    with pytest.raises(StepFailed, match="needed by /user"):
+        web.open("retire", {}, approve_all=True).change()
+    assert "/web" in web.fake.apps
