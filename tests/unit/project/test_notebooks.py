@@ -19,9 +19,12 @@ NOTEBOOKS = sorted(
     path for path in ROOT.rglob("*.ipynb") if ".ipynb_checkpoints" not in path.parts and path.stem != "fleet"
 )
 """Those that open a chapter. test_fleet.py runs the one that reads a fleet run."""
+WITHOUT_PLAN = {"cluster_check", "collect", "export_apps", "investigate", "cluster_board", "registry_console"}
+"""The notebooks that change no cluster, and the pages, which ask for each action."""
 OPENING = re.compile(
     r"from runbook\.chapters import (?P<kind>\w+)\n\n"
-    r"(?P<name>\w+) = (?P=kind)\.open\(\s*site_file,\s+mode=mode,\s+approve_all=approve_all,\s+reason=reason"
+    r"(?P<name>\w+) = (?P=kind)\.open\(\s*site_file,\s+mode=mode,(?P<reviewed>\s+plan=plan,\s+approve=approve,)?"
+    r"\s+approve_all=approve_all,\s+reason=reason"
     r"(,\s+(?P<key>\w+)=(?P=key))*,?\s*\)\n"
     r"(?P=name)"
 )
@@ -41,6 +44,7 @@ def test_notebook_opens_its_chapter_and_names_its_roles(path: Path) -> None:
     assert opening
     needs = getattr(chapters, opening["kind"]).needs
     assert tuple(notebook.metadata.get("runbook", {}).get("needs", ())) == needs
+    assert bool(opening["reviewed"]) == (path.stem not in WITHOUT_PLAN)
 
 
 @pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: path.stem)
