@@ -251,6 +251,7 @@ bench: environment .venv-bench/.ready ## benchmarks against other tools (their o
 	$(BIN)/python -m benchmarks.converge
 	$(BIN)/python -m benchmarks.wan
 	$(BIN)/python -m benchmarks.mesos_tables
+	$(BIN)/python -m benchmarks.frames
 	$(BIN)/python -m benchmarks.site_load
 	$(BIN)/python -m benchmarks.board
 	$(BIN)/python -m benchmarks.registry_catalog

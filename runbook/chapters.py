@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from runbook.operations.drain import ReturnSlaves as ReturnSlaves
     from runbook.operations.drills import FailoverDrill as FailoverDrill
     from runbook.operations.export_apps import ExportApps as ExportApps
+    from runbook.operations.investigate.chapter import Investigate as Investigate
     from runbook.operations.members import ChangeMembers as ChangeMembers
     from runbook.operations.move_registry import MoveRegistry as MoveRegistry
     from runbook.overview.chapter import Overview as Overview
@@ -52,6 +53,7 @@ MODULES: Mapping[str, str] = {
     "ClusterBoard": "runbook.pages.board",
     "ClusterCheck": "runbook.operations.cluster_check",
     "CollectDiagnostics": "runbook.operations.collect",
+    "Investigate": "runbook.operations.investigate.chapter",
     "ExportApps": "runbook.operations.export_apps",
     "AppOperation": "runbook.operations.app",
     "DrainSlaves": "runbook.operations.drain",

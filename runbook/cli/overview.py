@@ -19,6 +19,7 @@ TASKS: Mapping[str, Mapping[str, str]] = {
         "status": "Show the state, and the cause of any trouble.",
         "operate cluster_check": "Run the daily check.",
         "verify": "Report drift from the parameters.",
+        "operate investigate": "Show why the tasks of an app or a host fail.",
         "operate collect": "Collect logs and diagnostics.",
         "board, console": "Serve a web page of the cluster, or its registry.",
         "record": "Read, verify, sign and remove records of runs.",

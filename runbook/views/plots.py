@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -109,6 +110,17 @@ def steps(title: str, values: Mapping[str, Series], targets: Mapping[str, Series
             corners = [(times.x(time), _BOTTOM - count * scale) for time, count in series]
             parts.append(svg.group(name, svg.step_line(corners, legend[name], dashes)))
     return Chart(title, [*parts, *times.labels("%H:%M:%S")], _BOTTOM + 32, legend)
+
+
+def count_over_time(title: str, events: Sequence[tuple[float, str]], others: str) -> Chart:
+    """Return up to 41 columns that count events, each a time and a name. Rare names share the colour of `others`."""
+    times = [time for time, _ in events] or [0.0]
+    width = max(60.0, (max(times) - min(times)) / 40)
+    frequent = dict(Counter(name for _, name in events).most_common(len(COLOURS) - 1))
+    counts: dict[float, Counter[str]] = defaultdict(Counter)
+    for time, name in events:
+        counts[time // width * width][name if name in frequent else others] += 1
+    return stacked_columns(title, counts)
 
 
 def stacked_columns(title: str, columns: Mapping[float, Mapping[str, int]]) -> Chart:

@@ -51,3 +51,11 @@ def test_the_flags_are_strings_by_name(cluster: Cluster) -> None:
 def test_health_is_an_empty_answer(cluster: Cluster) -> None:
     answer = ask(cluster, "/slave(1)/health")
     assert (answer.status_code, answer.content) == (200, b"")
+
+
+def test_the_statistics_have_the_recorded_fields_and_types(cluster: Cluster, workload: Workload) -> None:
+    entries = ask(cluster, "/monitor/statistics").json()
+    assert list(Shape.of(recorded("nine-chapters/slave_statistics.json")).differences(entries)) == []
+    (statistics,) = (entry["statistics"] for entry in entries if entry["executor_id"] == workload.running)
+    assert (statistics["cpus_limit"], statistics["mem_limit_bytes"]) == (pytest.approx(0.2), 64 * 2**20)
+    assert statistics["mem_rss_bytes"] > 0

@@ -31,6 +31,7 @@ class ExaminedCluster(Cluster):
 
     hosts: open connections to any selection of the site's hosts: rules ask the others too.
     limits, baseline: the thresholds, and the numbers of an earlier check for measuring growth.
+    focus: the id of an app whose last failure is explained in any case, however old it is.
     """
 
     skips_silent = True
@@ -43,11 +44,13 @@ class ExaminedCluster(Cluster):
         limits: Thresholds | None = None,
         baseline: Baseline | None = None,
         patience: float | None = PATIENCE,
+        focus: str = "",
     ) -> None:
         super().__init__(site, None if hosts is None else hosts.whole_site())
         self.limits = limits or Thresholds()
         self.baseline = baseline or Baseline()
         self.patience = patience
+        self.focus = focus
         self.time = time.time()
         """When the reading began, in seconds since 1970."""
         self._facts: dict[str, HostFacts] = {}

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import difflib
 import time
-from collections.abc import Collection, Mapping
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Collection, Mapping
+from functools import wraps
+from typing import TYPE_CHECKING, Concatenate, cast
 
 from runbook._util.stdio import print_note
 from runbook._util.wording import first, plural, size
 from runbook.errors import NotFound, ParameterError, RunbookError
 from runbook.events import Note, emit_note
-from runbook.run.chapter import Chapter
+from runbook.run.chapter import Arguments, Chapter, ChapterT, Result
+from runbook.run.open_chapter.calls import read_once
 from runbook.secrets import mask
 from runbook.site.arguments import NOTEBOOK
 
@@ -19,14 +21,31 @@ if TYPE_CHECKING:
     import pandas as pd
 
     from runbook.cluster.cluster import Cluster
+    from runbook.hosts.facts import HostFacts
     from runbook.operations.investigate.task_log import TaskLog
     from runbook.services.marathon.task_history import KnownTask
 
 STREAMS = ("stdout", "stderr")
 SAMPLING = 1.0
 """The least seconds between the two samples from which the use of CPUs is computed."""
+LOG_KB = 32
 _MOST_KB = 10_000
 _MOST_WARNINGS = 5
+
+
+def _also_when_closed(
+    method: Callable[Concatenate[ChapterT, Arguments], Result],
+) -> Callable[Concatenate[ChapterT, Arguments], Result]:
+    """Let a method work like a `show_` section if its chapter is not open: on connections of its own, unrecorded."""
+
+    @wraps(method)
+    def call(chapter: ChapterT, /, *args: Arguments.args, **kwargs: Arguments.kwargs) -> Result:
+        run = chapter._chapter_run
+        if run.is_open or run.is_reading or run.is_included:
+            return method(chapter, *args, **kwargs)
+        return cast(Result, read_once(run, lambda reader: method(reader, *args, **kwargs)))
+
+    return call
 
 
 class Readings(Chapter):
@@ -36,6 +55,7 @@ class Readings(Chapter):
     An unknown `app` or `host` raises ParameterError.
     """
 
+    @_also_when_closed
     def tasks(self, app: str = "", host: str = "") -> pd.DataFrame:
         """Return the running tasks, then the ended ones, the latest first.
 
@@ -48,6 +68,7 @@ class Readings(Chapter):
         tasks, silent = self._find_tasks(self._begin_reading(), app, host)
         return _name_silent(tabulate_tasks(tasks, time.time()), silent, "tasks or their details may be missing")
 
+    @_also_when_closed
     def usage(self, app: str = "", host: str = "") -> pd.DataFrame:
         """Return the memory and the CPUs that each running task really uses, beside its limits.
 
@@ -75,16 +96,19 @@ class Readings(Chapter):
         time.sleep(SAMPLING if before else 0)
         return _name_silent(tabulate_usage(tasks, before, sample()), silent, "tasks or their numbers may be missing")
 
+    @_also_when_closed
     def disks(self, host: str = "") -> pd.DataFrame:
         """Return the space and the inodes in use on each host and mount point, and what the cluster keeps there.
 
         run.disks().query("percent > 80 or inodes_percent > 80")
         """
+        return self._read_disks(self._list_hosts(host))
+
+    def _read_disks(self, names: Collection[str]) -> pd.DataFrame:
         from runbook.hosts.facts import Unknown
         from runbook.operations.investigate.frames import tabulate_disks
         from runbook.services.platform.questions import host_disks
 
-        names = self._list_hosts(host)
         hosts = host_disks(self._begin_reading(), *names)
         silent = {}
         for name, disks in hosts.items():
@@ -94,7 +118,8 @@ class Readings(Chapter):
                 silent |= {f"{name}:{path}": disk.cause for path, disk in disks.items() if isinstance(disk, Unknown)}
         return _name_silent(tabulate_disks(hosts), silent, "its row has no numbers")
 
-    def log(self, task: str, stream: str = "stdout", *, kb: int = 32) -> TaskLog:
+    @_also_when_closed
+    def log(self, task: str, stream: str = "stdout", *, kb: int = LOG_KB) -> TaskLog:
         """Return the last `kb` kilobytes of a task's `stdout` or `stderr`, masked, even after the task has ended.
 
             run.log(run.tasks("/shop").query("failed").task.iloc[0], "stderr")
@@ -120,21 +145,22 @@ class Readings(Chapter):
             raise NotFound(f"no task {task} is known, but {first(list(silent), 5)} did not answer", "try again later")
         raise ParameterError.of(NOTEBOOK, "task", f"the cluster knows no task {task!r}", hint)
 
-    def _read_log(self, cluster: Cluster, task: KnownTask, stream: str, kb: int) -> TaskLog:
+    def _read_log(
+        self, cluster: Cluster, task: KnownTask, stream: str, kb: int, facts: HostFacts | None = None
+    ) -> TaskLog:
         from runbook.operations.investigate.task_log import TaskLog
         from runbook.services.marathon.questions import read_task_log
 
         self.site.missing_secrets()  # resolves all secrets, so that they are masked
-        lines, length = read_task_log(cluster, task, stream, kb * 1024)
+        lines, length = read_task_log(cluster, task, stream, kb * 1024, facts)
         extent = f"the last {plural(len(lines), 'line')} of {size(length)}" if length > kb * 1024 else size(length)
         return TaskLog.of(lines, f"{stream} of {task.id} on {task.host}: {extent}")
 
     def _begin_reading(self) -> Cluster:
-        """Empty the cache of facts, and return a new reading. Raises ChapterMisused if the chapter is not open."""
+        """Empty the cache of facts, and return a new reading."""
         from runbook.cluster.cluster import Cluster
         from runbook.hosts.facts.cache import cache
 
-        self._chapter_run.refuse_closed()
         cache.close()
         return Cluster(self.site, self.hosts().whole_site())
 
@@ -182,12 +208,18 @@ def _build_unknown_error(kind: str, given: object, known: Collection[str]) -> Pa
 
 
 def _name_silent(frame: pd.DataFrame, silent: Mapping[str, str], effect: str) -> pd.DataFrame:
-    """Show and record a warning about what did not answer, and return the frame with that in its `attrs`."""
-    frame.attrs["unanswered"] = errors = {name: mask(error) for name, error in silent.items()}
+    """Warn of what did not answer, and return the frame with that in its `attrs`."""
+    frame.attrs["unanswered"] = warn_of_silent(silent, effect)
+    return frame
+
+
+def warn_of_silent(silent: Mapping[str, str], effect: str) -> dict[str, str]:
+    """Show and record a warning for each error of `silent`, and return the errors, masked."""
+    errors = {name: mask(error) for name, error in silent.items()}
     warnings = [f"no answer from {name}, so {effect}: {error}" for name, error in errors.items()]
     if len(warnings) > _MOST_WARNINGS:
         warnings[_MOST_WARNINGS:] = [f"no answer either from {', '.join(list(errors)[_MOST_WARNINGS:])}"]
     for warning in map(Note.warning, warnings):
         emit_note(warning)
         print_note(warning.marked)
-    return frame
+    return errors

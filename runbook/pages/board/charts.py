@@ -82,13 +82,7 @@ def progress(samples: Sequence[ProgressSample], labels: Labels) -> Chart:
 def failures(tasks: Sequence[TaskRecord], labels: Labels) -> Chart:
     """Return a chart of the tasks that failed over time, by app. A task without a time of its end is left out."""
     ended = [(task.ended, task.name) for task in tasks if task.ended]
-    times = [time for time, _ in ended] or [0.0]
-    width = max(60.0, (max(times) - min(times)) / 40)
-    coloured_apps = _find_most_frequent(tasks)
-    counts: dict[float, Counter[str]] = defaultdict(Counter)
-    for time, name in ended:
-        counts[time // width * width][name if name in coloured_apps else _OTHERS] += 1
-    return plots.stacked_columns(labels("failures_chart"), counts)
+    return plots.count_over_time(labels("failures_chart"), ended, _OTHERS)
 
 
 def _find_most_frequent(tasks: Iterable[TaskRecord]) -> set[str]:

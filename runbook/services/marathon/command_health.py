@@ -20,7 +20,7 @@ from runbook.site import Site
 
 def lacks_results(app: App) -> bool:
     """Return whether an app without a deployment has only COMMAND checks, and a running task without a result."""
-    listed = MarathonApp.of(app)
+    listed = MarathonApp.of({**app, "tasks": ()})  # the counts suffice, and an app may have thousands of tasks
     protocols = {check.protocol for check in listed.health_checks}
     return protocols == {"COMMAND"} and not listed.deployments and listed.healthy + listed.unhealthy < listed.running
 

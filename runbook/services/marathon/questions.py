@@ -12,6 +12,7 @@ from kazoo.exceptions import NoNodeError
 
 from runbook.cluster.cluster import Cluster, client_question, question
 from runbook.errors import NotFound, ServiceError
+from runbook.hosts.facts import HostFacts
 from runbook.secrets.logs import list_secrets
 from runbook.services.common.zookeeper_session import read_children, session_of
 from runbook.services.marathon.client import TIMEOUTS, InstanceView, Marathon
@@ -28,7 +29,7 @@ from runbook.services.marathon.instances.checks import (
 )
 from runbook.services.marathon.task_history import KnownTask, merge_tasks
 from runbook.services.mesos.model import ClusterState
-from runbook.services.mesos.questions import last_statuses, leader_state, slave_hosts, slave_states
+from runbook.services.mesos.questions import last_statuses, leader_state, slave_hosts, slave_tasks
 from runbook.services.mesos.slave.sandbox import read_output
 from runbook.site import Site
 from runbook.site.app_chapters import is_demonstration, own_apps
@@ -167,11 +168,11 @@ def known_tasks(cluster: Cluster, *slaves: str) -> tuple[list[KnownTask], dict[s
     hosts = dict(slave_hosts(cluster))
     hosts |= {slave.id: hosts.get(slave.address, slave.hostname) for slave in leader.slaves}
     records, listed = list(leader.all_tasks), {task.id for task in leader.all_tasks}
-    for host, state in slave_states(cluster, *slaves).items():
-        if isinstance(state, ServiceError):
-            silent[host] = state
+    for host, answer in slave_tasks(cluster, *slaves, live=not leader.pid).items():
+        if isinstance(answer, ServiceError):
+            silent[host] = answer
             continue
-        for task in state.tasks:
+        for task in answer:
             hosts[task.slave_id] = host
             if task.id not in listed:
                 records.append(task)
@@ -188,11 +189,13 @@ def app_secrets(cluster: Cluster, app: str) -> set[str]:
         return {secret for kept in marathon.definitions(app) for secret in list_secrets(kept.get("env") or {})}
 
 
-def read_task_log(cluster: Cluster, task: KnownTask, stream: str, most: int = LOG_BYTES) -> tuple[list[str], int]:
+def read_task_log(
+    cluster: Cluster, task: KnownTask, stream: str, most: int = LOG_BYTES, facts: HostFacts | None = None
+) -> tuple[list[str], int]:
     """Return the masked lines in the last `most` bytes of a task's `stdout` or `stderr`, and the size of that file.
 
-    The file is read afresh. Raises NotFound, StepFailed, HostUnreachable, and ServiceError if Marathon does not tell
-    which secrets to mask.
+    The task's host is read afresh, unless several calls share its `facts`. Raises NotFound, StepFailed,
+    HostUnreachable, and ServiceError if Marathon does not tell which secrets to mask.
     """
     site = cluster.site
     if task.host not in site.names.values():
@@ -200,7 +203,7 @@ def read_task_log(cluster: Cluster, task: KnownTask, stream: str, most: int = LO
         raise NotFound(f"the host of {task.id} is unknown: {task.host}", hint)
     secrets = app_secrets(cluster, task.app) if app_of_task(task.id) and site.having("marathon") else ()
     read = partial(read_output, site, task=task.id, stream=stream, most=most, executor=task.executor)
-    output = cluster.hosts.only(task.host).examine_checked(read)[task.host]
+    output = cluster.hosts.only(task.host).examine_checked(lambda fresh: read(facts or fresh))[task.host]
     if output is None:
         hint = "a task that was never launched has none, and a slave removes old sandboxes"
         raise NotFound(f"{task.host} has no {stream} of {task.id}", hint)

@@ -157,7 +157,7 @@ LOST = _define_status_cause(
 FAILS = _define_status_cause(
     "tasks-fail",
     "tasks fail",
-    "correct the command, settings or image of {app}; the board shows stderr in the task's sandbox",
+    "correct the command, settings or image of {app}; the board shows stdout and stderr of its ended tasks",
     "d2iq-archive/marathon#2790",
 )
 FAILURES = (*REVEALED, KILLED, NO_COMMAND, NO_EXECUTOR, LOST, FAILS)

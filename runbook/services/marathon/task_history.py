@@ -60,17 +60,18 @@ def merge_tasks(
     live = {task.id: task for task in tasks if task.ended is None}
     secrets: dict[str, set[str]] = {}
     for app in apps:
-        failure = app.get("lastTaskFailure")
-        if failure or statuses:
-            secrets[app["id"]] = list_secrets(app.get("env") or {})
+        secrets[app["id"]] = list_secrets(app.get("env") or {})
         for listed in app.get("tasks") or ():
             name = listed["id"]
             if name not in live and name not in ended and listed.get("version"):  # a reservation has no version
                 live[name] = _convert_listed(MarathonTask.of(listed), app, hosts)
                 tasks.append(live[name])
-            if listed.get("healthCheckResults") and name in live:
-                _add_health(live[name], MarathonTask.of(listed), app)
-        if not failure:
+            if name in live and (results := list(filter(None, listed.get("healthCheckResults") or ()))):
+                live[name].healthy = all(result.get("alive") for result in results)
+                if not live[name].healthy:
+                    causes = "; ".join(MarathonTask.of(listed).health_failures)
+                    live[name].message = mask_log(causes, secrets[app["id"]])
+        if not (failure := app.get("lastTaskFailure")):
             continue
         name, host = failure["taskId"], hosts.get(failure["host"], failure["host"])
         if name not in ended:  # it is forgotten, or has not ended yet
@@ -121,14 +122,6 @@ def _convert_listed(task: MarathonTask, app: Mapping[str, Any], hosts: Mapping[s
     state = "running" if task.runs else task.state
     host = hosts.get(task.host, task.host)
     return KnownTask(task.id, app["id"], host, state, f"TASK_{state.upper()}" in FAILED, seconds(task.started_at))
-
-
-def _add_health(task: KnownTask, listed: MarathonTask, app: Mapping[str, Any]) -> None:
-    """Set a live task's health, and the message of a failing check, as Marathon has measured them."""
-    if listed.state in ("healthy", "unhealthy"):
-        task.healthy = not listed.health_failures
-    if listed.health_failures:
-        task.message = mask_log("; ".join(listed.health_failures), list_secrets(app.get("env") or {}))
 
 
 def _add_status(task: KnownTask, status: Mapping[str, Any], secrets: Iterable[str]) -> None:

@@ -27,7 +27,15 @@ from runbook.hosts.ssh import routes
 from runbook.services.common.daemon.protection import OPEN, Protection
 from runbook.services.common.http.client import Answer, HttpClient, Timeouts, join_failures
 from runbook.services.mesos.election import MasterView, address_of, uptime_of
-from runbook.services.mesos.model import ClusterState, ExecutorUse, SlaveState, decode_answer
+from runbook.services.mesos.model import (
+    AllTasks,
+    ClusterState,
+    EndedTasks,
+    ExecutorUse,
+    SlaveState,
+    TaskRecord,
+    decode_answer,
+)
 from runbook.site import HostParameters, Site
 
 State = Mapping[str, Any]
@@ -273,9 +281,12 @@ class MesosSlave(_Daemon):
         """Return `/slave(1)/state`. Raises `NotReady` while the slave recovers (503)."""
         return _parse_object(self.endpoint.get("/slave(1)/state"), "pid", "flags", "resources")
 
-    def tasks(self) -> SlaveState:
-        """Return the tasks in `state`."""
-        return decode_answer(self.endpoint.get("/slave(1)/state"), SlaveState)
+    def tasks(self, *, live: bool) -> list[TaskRecord]:
+        """Return the ended tasks in `state`, and with `live` the others too."""
+        answer = self.endpoint.get("/slave(1)/state")
+        if live:
+            return list(decode_answer(answer, SlaveState[AllTasks]).tasks)
+        return list(decode_answer(answer, SlaveState[EndedTasks]).tasks)
 
     def statistics(self) -> list[ExecutorUse]:
         """Return what each running executor uses. A slave answers two such requests per second."""

@@ -14,7 +14,7 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cached_property, lru_cache
-from typing import Any, TypeVar
+from typing import Any, Generic, TypeVar
 
 import msgspec
 from msgspec.structs import force_setattr
@@ -126,7 +126,7 @@ class TaskUpdate(msgspec.Struct, frozen=True, gc=False):
     container_status: msgspec.Raw = _EMPTY
 
 
-class TaskRecord(msgspec.Struct, frozen=True, kw_only=True):
+class TaskRecord(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """A task of any framework. `str()` names it, with its data, for a gate.
 
     The framework that lists it sets `framework` to its name, and `checkpointed`: without that, the task ends when its
@@ -278,28 +278,38 @@ class ClusterState(msgspec.Struct, frozen=True, dict=True):
         return next((framework for framework in self.frameworks if framework.id == framework_id), None)
 
 
-class _ExecutorRecord(msgspec.Struct, frozen=True):
-    tasks: list[TaskRecord] = []
+class EndedTasks(msgspec.Struct, frozen=True):
+    """An executor of a slave, without its live tasks: decoding those takes longest, and the leader has them too."""
+
     completed_tasks: list[TaskRecord] = []
 
 
-class _SlaveFramework(msgspec.Struct, frozen=True):
-    executors: list[_ExecutorRecord] = []
-    completed_executors: list[_ExecutorRecord] = []
+class AllTasks(EndedTasks, frozen=True):
+    """An executor of a slave."""
+
+    tasks: list[TaskRecord] = []
 
 
-class SlaveState(msgspec.Struct, frozen=True):
+Executor = TypeVar("Executor", bound=EndedTasks)
+
+
+class _SlaveFramework(msgspec.Struct, Generic[Executor], frozen=True):
+    executors: list[Executor] = []
+    completed_executors: list[Executor] = []
+
+
+class SlaveState(msgspec.Struct, Generic[Executor], frozen=True):
     """What a slave remembers: the last 150 ended executors of each framework, even after the leader has changed."""
 
-    frameworks: list[_SlaveFramework]
-    completed_frameworks: list[_SlaveFramework] = []
+    frameworks: list[_SlaveFramework[Executor]]
+    completed_frameworks: list[_SlaveFramework[Executor]] = []
 
     @property
     def tasks(self) -> Iterator[TaskRecord]:
-        """Its tasks, including the ended ones."""
+        """The tasks that were decoded."""
         for framework in (*self.frameworks, *self.completed_frameworks):
             for executor in (*framework.executors, *framework.completed_executors):
-                yield from executor.tasks
+                yield from executor.tasks if isinstance(executor, AllTasks) else ()
                 yield from executor.completed_tasks
 
 

@@ -19,7 +19,7 @@ from runbook.services.mesos.client import Masters, MesosMaster, MesosSlave, Stat
 from runbook.services.mesos.election import Election, MasterView, read_election
 from runbook.services.mesos.ensemble import MasterEnsemble, find_process_and_replica
 from runbook.services.mesos.host_names import names_of_slaves
-from runbook.services.mesos.model import ClusterState, ExecutorUse, SlaveState
+from runbook.services.mesos.model import ClusterState, ExecutorUse, TaskRecord
 from runbook.services.mesos.registrations import Registrations, list_announced_addresses
 
 T = TypeVar("T")
@@ -116,9 +116,9 @@ def last_statuses(cluster: Cluster) -> Mapping[str, State]:
 
 
 @question
-def slave_states(cluster: Cluster, *hosts: str) -> dict[str, SlaveState | ServiceError]:
-    """Return the tasks that the slave on each host remembers, or its error. Raises SecretError."""
-    return _ask_slaves(cluster, hosts, MesosSlave.tasks)
+def slave_tasks(cluster: Cluster, *hosts: str, live: bool) -> dict[str, list[TaskRecord] | ServiceError]:
+    """Return the ended tasks of the slave on each host, with `live` all, or its error. Raises SecretError."""
+    return _ask_slaves(cluster, hosts, partial(MesosSlave.tasks, live=live))
 
 
 @question

@@ -10,7 +10,7 @@ from runbook.hosts.facts.disks import Disk, read_mounts
 from runbook.services.platform.rules.directories import written_directories
 from runbook.services.platform.rules.disks import UsedDisk, used_disks
 
-_NO_DISK = re.compile(r"/(proc|sys|dev|run)(/|$)|.*/[0-9a-f]{64}(/|$)")
+_NO_DISK = re.compile(r"/(proc|sys|dev|run)(/|$)|.*/[0-9a-f]{64}(/|$)|/etc/(hostname|hosts|resolv\.conf)$")
 """The mounts of the kernel, and those that Docker makes for a container."""
 
 

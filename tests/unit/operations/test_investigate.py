@@ -19,6 +19,7 @@ from runbook.hosts.facts import Unknown
 from runbook.hosts.facts.disks import Disk, DiskSpace
 from runbook.hosts.facts.logs import LogEnd, LogLines
 from runbook.operations.investigate import readings
+from runbook.operations.investigate.chapter import Investigate
 from runbook.operations.investigate.readings import Readings
 from runbook.services.mesos.slave.sandbox import TaskOutput, read_output
 from tests.support.doubles.http_server import Loopback, Request, answer
@@ -259,3 +260,38 @@ def test_bad_input_gets_one_message(run: Readings, method: str, arguments: dict[
     with pytest.raises(ParameterError, match=message) as error:
         getattr(run, method)(**arguments)
     assert len(error.value.problems) == 1
+
+
+def test_the_frames_work_after_the_chapter_has_finished(run: Readings) -> None:
+    run.finish()
+    assert RUNNING in set(run.tasks().task)
+
+
+# the notebook
+
+
+def test_the_notebook_shows_and_records_a_failure_with_both_logs(cluster: IncidentCluster) -> None:
+    del cluster.answers["master"]["/master/state"]["frameworks"][0]["completed_tasks"][1:]
+    cluster.print(FAILED, "stdout", "ERROR no key tiger-9", "Shutting down")
+    incident = Investigate.open("site.yml", mode="apply", app="hello", failures=1)
+    assert "1 live" in incident.show_tasks().caption
+    assert "<svg" in incident.show_failures()._repr_html_()
+    status, stdout, stderr = incident.show_logs().frame.text
+    assert "out-of-memory" in status
+    assert stdout == "ERROR no key ***\nShutting down"
+    assert stderr.startswith("⚠ not read: node1 has no stderr")
+    incident.finish()
+    journal = (incident.directory / "journal.jsonl").read_text()
+    assert "Shutting down" in journal
+    assert "tiger-9" not in journal
+
+
+def test_the_notebook_shows_an_app_that_never_had_a_task(cluster: IncidentCluster) -> None:
+    incident = Investigate.open("site.yml", mode="apply", app="/idle")
+    sections = (incident.show_tasks, incident.show_failures, incident.show_logs, incident.show_usage)
+    assert [len(show().frame) for show in (*sections, incident.show_disks)] == [0] * 5
+
+
+def test_the_notebook_refuses_an_unknown_app_when_it_opens(cluster: IncidentCluster) -> None:
+    with pytest.raises(ParameterError, match="no app '/shop'"):
+        Investigate.open("site.yml", app="/shop")

@@ -67,6 +67,8 @@ def transition(directory: Path, before: str, after: str, lost: str = "", more: s
         ("app app=hello action=revert version=last", "'last' is not a version"),
         ("app app=hello action=retire", "so the next apply would bring it back"),
         ("collect hours=-1", "-1 is not a number above 0"),
+        ("investigate host=node9", "no host 'node9'"),
+        ("investigate lines=0", "lines:"),
         ("cluster_check znodes=many", "'many' is not a number"),
     ],
 )

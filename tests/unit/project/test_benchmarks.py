@@ -246,6 +246,7 @@ def test_a_run_rewrites_the_page_of_its_subject(tmp_path: Path, monkeypatch: pyt
             "wan --hosts 1 --rtt 2 --tool core --rounds 1 --no-save", "round trip 2 ms", marks=needs_sshd.marks
         ),
         pytest.param("many_sites --sites 1 --no-save", "Sites of 3 hosts", marks=needs_sshd.marks),
+        ("frames 2 40 --no-save", "2 slaves, 40 tasks"),
         ("mesos_tables 2 10 --no-save", "2 slaves, 10 tasks"),
         pytest.param(
             "records 2 --rounds 1 --no-save",

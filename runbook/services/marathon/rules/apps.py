@@ -123,12 +123,16 @@ def tasks(cluster: ExaminedCluster) -> Iterator[Finding]:
 @cluster_rule(Area.APPS, "failing tasks", *task_failures.FAILURES)
 def failing(cluster: ExaminedCluster) -> Iterator[Finding]:
     """Find why the last task of an app has failed, if that is why the app lacks instances now."""
-    examined = 0
-    for app in _list_incomplete_apps(cluster):
-        if _is_failing(cluster, app):
-            _, delay = diagnose.queued(app, launch_queue(cluster))
-            examined += 1
-            yield _attribute_to_app(cluster, app, last_failure(cluster, app, delay, reads_host=examined <= SANDBOXES))
+    apps = [app for app in _list_incomplete_apps(cluster) if _is_failing(cluster, app)]
+    for position, app in enumerate(apps):
+        _, delay = diagnose.queued(app, launch_queue(cluster))
+        yield _attribute_to_app(cluster, app, last_failure(cluster, app, delay, reads_host=position < SANDBOXES))
+    if cluster.focus and cluster.site.having("marathon") and all(app.id != cluster.focus for app in apps):
+        for app in map(MarathonApp.of, listed_apps(cluster)):
+            if app.id == cluster.focus and (failure := app.raw.get("lastTaskFailure")):
+                finding = _attribute_to_app(cluster, app, last_failure(cluster, app, 0, reads_host=True))
+                evidence = f"last failure, at {failure.get('timestamp')}: {finding.evidence}"
+                yield replace(finding, evidence=evidence, severity=Severity.WARNING)
 
 
 @cluster_rule(Area.APPS, "waiting tasks", *waiting.REASONS)
@@ -171,6 +175,7 @@ def last_failure(cluster: ExaminedCluster, app: MarathonApp, delay: float, *, re
     name = _resolve_host_name(cluster, failure["host"])
     stderr: Sequence[str] = ()
     logs: list[str] = []
+    reads_host |= app.id == cluster.focus
     host = cluster.host(name) if reads_host and name in site.names.values() else None
     if host is not None:
         with suppress(RunbookError):

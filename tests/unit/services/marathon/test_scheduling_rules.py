@@ -609,6 +609,17 @@ def test_the_quoted_output_of_a_task_lacks_the_secrets_of_its_environment(monkey
     assert "stderr: neither *** nor *** works in live" in finding.evidence
 
 
+def test_the_last_failure_of_an_investigated_app_is_explained_at_any_age() -> None:
+    app = failing("Memory limit exceeded")
+    app["lastTaskFailure"] = {**app["lastTaskFailure"], "timestamp": "2016-01-01T00:00:00.000Z"}
+    cluster = model(three(), [app], [])
+    assert cluster.found(app_rules.failing) == []
+    cluster.focus = "/hello"
+    (finding,) = cluster.found(app_rules.failing)
+    assert (finding.id, finding.severity) == ("app.out-of-memory", "warning")
+    assert finding.evidence.startswith("last failure, at 2016-01-01")
+
+
 def test_a_failed_pull_gets_the_hint_for_the_error_of_docker() -> None:
     app = failing(f"{PULL}filesystem layer verification failed for digest sha256:3d64")
     (finding,) = model(three(), [app], queue(30)).found(app_rules.failing)

@@ -102,6 +102,11 @@ class Docker:
             return None
         return output, container["NetworkSettings"].get("IPAddress") or None
 
+    def pid(self, name: str) -> int | None:
+        """Return the first process of a container; None if it is not running."""
+        running = self.inspect_running(name)
+        return json.loads(running[0])[0]["State"].get("Pid") if running else None
+
     def containers(self) -> list[str]:
         """Return the names of all containers that a slave created, running or not."""
         return self.run("ps", "-a", "--filter", f"name=^/?{PREFIX}", "--format", "{{.Names}}").split()

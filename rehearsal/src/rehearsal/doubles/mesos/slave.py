@@ -25,6 +25,7 @@ from .group import Group, View
 from .http import EventSource, Unreachable, call, ok, text
 from .slave_views import frameworks
 from .tasks import TERMINAL, Task, now
+from .usage import statistics
 
 IDLE = 75.0  # seconds without a ping after which the master counts as lost, until the master sends its own limit
 RETRY_FIRST, RETRY_LAST = 10.0, 600.0  # seconds until a status update is sent again, doubled each time
@@ -64,6 +65,7 @@ class Slave:
         self.launcher = Launcher(flags, log, self.address, self.docker, self._report)
         self.server = listen("slave", flags, log)
         self.server.route(self._state, "/state", "/slave(1)/state")
+        self.server.route(self._statistics, "/monitor/statistics")
         self.server.route(lambda request: ok({"flags": self.flags.values}), "/flags", "/slave(1)/flags")
 
     def run(self) -> None:
@@ -360,6 +362,11 @@ class Slave:
                     self._complete(executor)
                 else:
                     self.launcher.kill(executor)
+
+    def _statistics(self, request: Request) -> Response:
+        with self.lock:
+            executors = list(self.executors.values())
+        return ok([entry for executor in executors if (entry := statistics(executor, self.docker))])
 
     def _state(self, request: Request) -> Response:
         if not self.recovered:
