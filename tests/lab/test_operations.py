@@ -1,4 +1,4 @@
-"""Operations on the running cluster: the daily check and the diagnostic bundle."""
+"""Operations on the running cluster: the daily check, the diagnostic bundle and an investigation."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from runbook.cluster.cluster import Cluster
 from runbook.errors import DriftFound
 from runbook.operations.cluster_check import ClusterCheck
 from runbook.operations.collect import CollectDiagnostics
+from runbook.operations.investigate.chapter import Investigate
 from runbook.services.mesos.questions import slave_registrations
 from runbook.site import Site
 from runbook.views.findings import Severity
@@ -84,3 +85,13 @@ def test_bundle_is_complete_without_one_host(open_chapter: Open, without_ssh: No
     secrets = [reference.resolve().reveal() for reference in (site.mysql.password, site.mysql.root_password)]
     texts = [path.read_text() for path in (diagnostics.directory / "collect").rglob("*.*")]
     assert [secret for secret in secrets for text in texts if secret in text] == []
+
+
+def test_an_investigation_measures_tasks_and_disks_and_reads_a_log(open_chapter: Open, site: Site) -> None:
+    incident = open_chapter(Investigate, "plan", app="/mysql")
+    (task,) = incident.usage("/mysql").itertuples()
+    assert 10 < task.mem_mb < task.mem_limit_mb
+    assert f"Starting task {task.task}" in incident.log(task.task, kb=1000)
+    assert set(incident.disks().query("mount == '/' and percent > 0").host) == {host.name for host in site.hosts}
+    assert incident.show_findings().subject == "/mysql"
+    incident.finish()

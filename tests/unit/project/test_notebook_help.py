@@ -7,7 +7,7 @@ from runbook.run.notebooks import Notebook
 from tests.support.paths import CHECKOUT
 
 NOTEBOOKS = sorted(path for path in (CHECKOUT / "notebooks").rglob("*.ipynb") if ".ipynb_checkpoints" not in path.parts)
-TYPES = {"str": str, "bool": bool, "float": int | float}
+TYPES = {"int": int, "str": str, "bool": bool, "float": int | float}
 
 
 @pytest.mark.parametrize("path", NOTEBOOKS, ids=lambda path: str(path.relative_to(CHECKOUT)))
