@@ -43,7 +43,7 @@ OPENED = ("record", "site", "mode", "operator", "commit", "dirty", "parameters")
 """Fields of the first entry of a journal. It also contains `format`."""
 INPUTS = ("site_file", "options", "sources")
 """Fields of the first entry of each attempt that name its inputs, since format 3."""
-FURTHER_INPUTS = ("selection", "plan", "retried", "fleet", "route_hashes", "sources_in_effect")
+FURTHER_INPUTS = ("selection", "plan", "retried", "fleet", "route_hashes", "sources_in_effect", "defaults")
 """The same since format 4, where they apply: the selected chapters, the reviewed plan, the record that is retried, the
 job of a fleet run, and what `ssh.config` resolved to. A record with the last also has all `further_sources`."""
 UNKNOWN = "started, result unknown"

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from runbook.run import loaded, notebooks
 from runbook.run.approvals.last_plan import terminal_name
+from runbook.run.cells.parameter_cells import select_own
 from runbook.site import Site
 from runbook.site.digest import SUFFIXES
 
@@ -20,20 +21,23 @@ if TYPE_CHECKING:
 class HashedInputs:
     """The files that determine what a run does on a site, by their names in its record.
 
-    `further` names those that the plan of an older release does not list.
+    `further` names those that the plan of an older release does not list. `defaults` has the defaults of each
+    notebook's own parameters, by its number: a person who applies the plan has edited that cell.
     """
 
     site: Site
     paths: Mapping[str, Path]
     digests: Mapping[str, str]
     further: frozenset[str]
+    defaults: Mapping[str, Mapping[str, Any]]
 
     @classmethod
     def of(cls, site: Site, selected: Sequence[notebooks.Notebook], parameters: Mapping[str, Any]) -> Self:
         """Hash the files of a run of these notebooks. `parameters` are those of an operation."""
         basic = notebooks.sources(site.file, selected, parameters, site.app_paths)
         paths = basic | notebooks.further_sources(site, selected)
-        return cls(site, paths, notebooks.hashes_in_effect(paths), frozenset(paths.keys() - basic.keys()))
+        defaults = {notebook.number: own for notebook in selected if (own := select_own(notebook.defaults))}
+        return cls(site, paths, notebooks.hashes_in_effect(paths), frozenset(paths.keys() - basic.keys()), defaults)
 
     def without_notebooks(self) -> Self:
         """Return the other files."""
@@ -58,6 +62,8 @@ class HashedInputs:
             "route_hashes": loaded.route_hashes(self.site),
             "terminal": terminal_name(),
         }
+        if self.defaults:
+            fields["defaults"] = self.defaults
         if plan is not None:  # the choices are for a later attempt, which may come without the plan
             fields |= {"plan": plan.link(), "choices": plan.choices}
         return fields

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import ast
 import os
 import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -17,7 +15,7 @@ from runbook._util.paths import from_notebook
 from runbook.errors import COMMAND_LINE, RENEW, ParameterError, Problem
 from runbook.run import loaded
 from runbook.run.cells import outline
-from runbook.run.cells.parameter_cells import assignments
+from runbook.run.cells.parameter_cells import DEFAULTS, read_literals
 from runbook.site import Role, Site
 from runbook.site.digest import digest_in_effect
 from runbook.site.errors import did_you_mean
@@ -75,13 +73,8 @@ class Notebook:
     @property
     def defaults(self) -> dict[str, Any]:
         """The parameters that have a literal value in the notebook."""
-        from runbook.run.kernels import engine
-
-        values = {}
-        for name, value in assignments(engine.parameter_statements(self._load_node())):
-            with suppress(ValueError):  # computed when the notebook runs
-                values[name] = ast.literal_eval(value)
-        return values
+        cells = outline.read_cells(self.path, "code", DEFAULTS)
+        return {name: value for source in cells for name, value in read_literals(source).items()}
 
     @property
     def code(self) -> str:

@@ -19,10 +19,11 @@ from runbook.run.approvals.approving import NOTHING, Approving
 from runbook.run.approvals.plan_limit import current_limit
 from runbook.run.approvals.reviewed_plan import AGAIN, ReviewedPlan
 from runbook.run.cells import namespace, notebook_copy
-from runbook.run.cells.parameter_cells import COMMON
+from runbook.run.cells.parameter_cells import select_own
 from runbook.run.hashed_inputs import HashedInputs
 from runbook.run.notebooks import Notebook, notebooks_in
 from runbook.run.resuming.scope import EVERYTHING, Scope
+from runbook.secrets import mask_data
 from runbook.site.arguments import NOTEBOOK, names_in
 
 if TYPE_CHECKING:
@@ -34,7 +35,7 @@ if TYPE_CHECKING:
 class Standalone:
     """What such a run is asked to do. The defaults are those of a chapter that is never opened.
 
-    notebook: the one that runs, if its launcher has named it. parameters: those of its own that were given.
+    notebook: the one that runs, if its launcher has named it. parameters: its own, given or inherited.
     inherited: the values that the plan has for parameters that were not given.
     """
 
@@ -51,24 +52,27 @@ class Standalone:
         Raises ParameterError if the plan cannot approve this run, and RecordError if there is no such record.
         """
         path = notebook_copy.find_running()
-        given = namespace.read_injected() if is_batch() else namespace.select_plain(arguments)
-        parameters = {name: value for name, value in given.items() if name not in COMMON}
-        run = cls(number, Approving(names_in(approve)), Notebook(path) if path else None, parameters)
+        notebook = Notebook(path) if path else None
+        given = namespace.read_injected() if is_batch() else {**_read_by_hand(notebook), **arguments}
+        run = cls(number, Approving(names_in(approve)), notebook, select_own(given))
         if not plan:
             return run
         with _naming_parameters():
             is_site_named = "site_file" in given or not is_batch()
             reviewed, which = ReviewedPlan.find(str(from_notebook(plan)), None, site_named=is_site_named)
-            run._refuse_other_work(reviewed)
-        if which:
-            print(which)
         inherited = {}
         if is_batch():  # a person sees every parameter, so none is replaced
             request = reviewed.history.request
             common = {"site_file": reviewed.history.inputs["site_file"], "active_checks": request["active_checks"]}
-            planned = {**common, **request.get("parameters", {})}
-            inherited = namespace.rebind({name: value for name, value in planned.items() if name not in given})
-        return replace(run, approving=replace(run.approving, plan=reviewed), inherited=inherited)
+            # Earlier cells may have used any other variable already.
+            passed = {name: value for name, value in request.get("parameters", {}).items() if name in arguments}
+            inherited = {name: value for name, value in (common | passed).items() if name not in given}
+        run = replace(run, parameters={**run.parameters, **select_own(inherited)}, inherited=inherited)
+        run._refuse_other_work(reviewed)
+        namespace.rebind(inherited)
+        if which:
+            print(which)
+        return replace(run, approving=replace(run.approving, plan=reviewed))
 
     def _refuse_other_work(self, plan: ReviewedPlan) -> None:
         """Raise ParameterError if the plan is that of another notebook, or was made with other parameters."""
@@ -76,12 +80,13 @@ class Standalone:
         if self.number not in numbers:
             message = f"{plan.name} is a plan for {', '.join(numbers)}, and this notebook is {self.number}"
             raise ParameterError.of(NOTEBOOK, "plan", message, "run this notebook in mode plan first")
-        defaults = self.notebook.defaults if self.notebook and is_batch() else {}
-        planned = {**defaults, **plan.history.request.get("parameters", {})}
-        for name, value in self.parameters.items():
-            if planned.get(name, value) != value:
-                message = f"is {value!r}, but {plan.name} was made with {planned[name]!r}"
-                raise ParameterError.of(NOTEBOOK, name, message, f"use that value, or {AGAIN}")
+        given = plan.history.request.get("parameters", {})
+        planned = {**(plan.history.inputs["defaults"] or {}).get(self.number, {}), **given}
+        present = {**(select_own(self.notebook.defaults) if self.notebook and is_batch() else {}), **self.parameters}
+        for name in {**given, **self.parameters}:
+            if present.get(name, "") != planned.get(name, ""):
+                message = f"is {present.get(name, '')!r}, but {plan.name} was made with {planned.get(name, '')!r}"
+                raise ParameterError.of(NOTEBOOK, name, message, f"give that value, or {AGAIN}")
 
     def find_scope(self) -> Scope:
         """Return the sections and hosts that the plan has selected; without a plan, all."""
@@ -100,8 +105,7 @@ class Standalone:
         Raises ParameterError for an unknown gate, and for files or routes that have changed since the plan.
         """
         plan = self.approving.plan
-        parameters = {**self.parameters, **{name: self.inherited[name] for name in self.inherited.keys() - COMMON}}
-        hashed = HashedInputs.of(site, [self.notebook] if self.notebook else [], parameters)
+        hashed = HashedInputs.of(site, [self.notebook] if self.notebook else [], self.parameters)
         if not is_batch():  # JupyterLab saves the outputs and each edit of `mode` in the file
             hashed = hashed.without_notebooks()
         with _naming_parameters():
@@ -111,8 +115,8 @@ class Standalone:
                 hashed.refuse_changes(plan, ignored=self._list_unrelated_sources(plan, hashed))
         options: dict[str, Any] = {"standalone": True, "yes": yes, "active_checks": active_checks}
         options |= {**self.approving.options(), **self._locate_notebook(), **self.find_scope().options()}
-        if parameters or "operation" in options:
-            options["parameters"] = parameters
+        if self.parameters or "operation" in options:
+            options["parameters"] = mask_data(self.parameters)
         return hashed.describe(options, plan)
 
     def _list_unrelated_sources(self, plan: ReviewedPlan, hashed: HashedInputs) -> frozenset[str]:
@@ -139,6 +143,12 @@ class Standalone:
         if self.approving.plan is None:
             return consent
         return replace(consent, limit=current_limit(self.approving.plan, directory))
+
+
+def _read_by_hand(notebook: Notebook | None) -> dict[str, Any]:
+    """Return the present values of a notebook's parameters, which a person may have edited without saving."""
+    names = notebook.defaults if notebook else ()
+    return {name: value for name, value in namespace.read_all().items() if name in names}
 
 
 @contextmanager

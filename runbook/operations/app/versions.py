@@ -19,6 +19,9 @@ from runbook.site.mysql_definition import value_at, with_values
 from runbook.site.secret_files import FIELD, list_secret_files, without_secret_files
 from runbook.site.source import Location
 
+_FREE_TEXT = re.compile(r"(cmd|args|env|labels|fetch|uris|storeUrls)\b|container$|container\.docker($|\.parameters)")
+"""The fields into which a declaration can put a secret, and those that contain them. Marathon does not mark it."""
+
 
 @dataclass(frozen=True)
 class AppHistory:
@@ -47,7 +50,9 @@ class AppHistory:
         """Return a difference whose new side comes from Marathon too, and so may have a former secret in plain text."""
         field, old, new = difference.field, difference.current, difference.desired
         paths = (re.sub(r"\.(\d+)", r"[\1]", ".".join(map(str, place))) for place in self._secret_places)
-        if any(f"{path}.".startswith((f"{field}.", f"{field}[")) for path in paths):
+        paths = (re.sub(r"^uris(\[\d+\])", r"fetch\1.uri", path) for path in paths)  # as Marathon stores them
+        is_secret = any(f"{path}.".startswith((f"{field}.", f"{field}[")) for path in paths)
+        if is_secret or (not self.declared and _FREE_TEXT.match(field)):
             return AppDifference(field, old and Secret(str(old)), new and Secret(str(new)))
         if difference.top_field != "env" or not isinstance(new, str):
             return difference
@@ -60,12 +65,15 @@ class AppHistory:
         return [self.hide_secrets(difference) for difference in differences(new, without_fields(old, STATE))]
 
     def describe_versions(self) -> Iterator[tuple[str, int, list[str]]]:
-        """Yield each version with its instances, and what it has changed."""
+        """Yield each version with its instances, and what it has changed. Of a text, only the field is named."""
         versions = list(self.definitions.items())
         for (version, app), (_, before) in zip(versions, [*versions[1:], ("", None)], strict=False):
             changes = ["the oldest that Marathon has"]
             if before is not None:
-                changes = [str(difference) for difference in self.compare(before, app)] or ["restart"]
+                changes = [
+                    f"{item.field} changed" if _FREE_TEXT.match(item.field) else str(item)
+                    for item in self.compare(before, app)
+                ] or ["restart"]
             yield version, app["instances"], changes
 
     def find_previous(self) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+from collections import Counter
 from collections.abc import Mapping
 from typing import Any
 
@@ -10,7 +11,7 @@ from IPython.core.getipython import get_ipython
 
 from runbook._util.names import PAPERMILL_PATHS
 from runbook.run.cells import notebook_copy, outline
-from runbook.run.cells.parameter_cells import is_injected, list_assigned
+from runbook.run.cells.parameter_cells import is_injected, list_assigned, read_literals
 
 
 def read_all() -> dict[str, Any]:
@@ -31,37 +32,30 @@ def select_plain(variables: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def read_injected() -> dict[str, Any]:
-    """Return the parameters that papermill was given."""
-    names = list_assigned(_find_injected_cell()) - PAPERMILL_PATHS
-    return {name: value for name, value in select_plain(read_all()).items() if name in names}
+    """Return the parameters as papermill was given them. A later cell may have assigned other values."""
+    values = read_literals(_split_cells()[0])
+    return {name: value for name, value in select_plain(values).items() if name not in PAPERMILL_PATHS}
 
 
 def list_declared() -> set[str]:
     """Return the names that the notebook's own cells have assigned so far."""
-    cells = _list_cells()
-    if injected := _find_injected_cell():
+    return {name for source in _split_cells()[1] for name in list_assigned(source)}
+
+
+def rebind(values: Mapping[str, Any]) -> None:
+    """Set those of the variables that the notebook has."""
+    if shell := get_ipython():
+        shell.user_ns.update({name: value for name, value in values.items() if name in shell.user_ns})
+
+
+def _split_cells() -> tuple[str, list[str]]:
+    """Return the source of the cell that papermill has added, if any, and those of the other cells that have run."""
+    shell = get_ipython()
+    cells = list(shell.history_manager.input_hist_parsed) if shell and shell.history_manager else []
+    candidates = Counter(source.strip() for source in cells if is_injected(source))
+    if candidates and (path := notebook_copy.find_running()):  # an author may begin a cell with the same comment
+        candidates -= Counter(source.strip() for source in outline.read_cells(path, "code"))
+    injected = next((source for source in reversed(cells) if candidates[source.strip()]), "")
+    if injected:
         cells.remove(injected)
-    return {name for source in cells for name in list_assigned(source)}
-
-
-def rebind(values: Mapping[str, Any]) -> dict[str, Any]:
-    """Set those of the variables that the notebook has, and return them."""
-    shell = get_ipython()
-    assert shell is not None
-    present = {name: value for name, value in values.items() if name in shell.user_ns}
-    shell.user_ns.update(present)
-    return present
-
-
-def _list_cells() -> list[str]:
-    shell = get_ipython()
-    return list(shell.history_manager.input_hist_parsed) if shell and shell.history_manager else []
-
-
-def _find_injected_cell() -> str:
-    """Return the source of the cell that papermill has added; empty if there is none."""
-    source = next(filter(is_injected, reversed(_list_cells())), "")
-    path = notebook_copy.find_running()
-    if source and path and source.strip() in map(str.strip, outline.read_cells(path, "code")):
-        return ""  # the author has begun a cell with the same comment
-    return source
+    return injected, cells

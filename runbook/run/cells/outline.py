@@ -67,10 +67,11 @@ def imports_of(notebook: Path) -> list[tuple[str, str, str]]:
     return [(node.module or "", alias.name, alias.asname or alias.name) for node in statements for alias in node.names]
 
 
-def read_cells(notebook: Path, kind: str) -> list[str]:
-    """Return the source of each `code` or `markdown` cell, without one that papermill has added."""
+def read_cells(notebook: Path, kind: str, tag: str = "") -> list[str]:
+    """Return the source of each `code` or `markdown` cell, or of those with a tag. That of papermill is left out."""
     cells = (cell for cell in json.loads(notebook.read_bytes())["cells"] if cell["cell_type"] == kind)
-    return ["".join(cell["source"]) for cell in cells if INJECTED not in cell.get("metadata", {}).get("tags", ())]
+    tagged = (("".join(cell["source"]), cell.get("metadata", {}).get("tags", ())) for cell in cells)
+    return [source for source, tags in tagged if INJECTED not in tags and (not tag or tag in tags)]
 
 
 def _walk_code_cells(notebook: Path) -> Iterator[ast.AST]:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import ast
+import json
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import Any
 
 DEFAULTS, INJECTED = "parameters", "injected-parameters"
@@ -22,6 +24,12 @@ HARMLESS = {
 """The defaults in a record's notebook, which apply if papermill runs it again. Older records have `yes`."""
 COMMON = frozenset({"site_file", *HARMLESS})
 """The parameters that mean the same in every notebook."""
+
+
+def select_own(parameters: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the parameters that are not `COMMON`, as a journal stores them."""
+    own = {name: value for name, value in parameters.items() if name not in COMMON}
+    return dict(json.loads(json.dumps(own, default=str, skipkeys=True)))
 
 
 def is_injected(source: str) -> bool:
@@ -61,6 +69,16 @@ def assignments(statements: Iterable[ast.stmt]) -> list[tuple[str, ast.expr]]:
             case ast.AnnAssign(target=ast.Name(id=name), value=ast.expr() as value):
                 assigned.append((name, value))
     return assigned
+
+
+def read_literals(source: str) -> dict[str, Any]:
+    """Return the values that a cell assigns, without those that it computes when it runs."""
+    values = {}
+    with suppress(SyntaxError):
+        for name, value in assignments(ast.parse(source).body):
+            with suppress(ValueError):
+                values[name] = ast.literal_eval(value)
+    return values
 
 
 def list_assigned(source: str) -> set[str]:

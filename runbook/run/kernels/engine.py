@@ -12,7 +12,6 @@ Differences from papermill's own engine:
 
 from __future__ import annotations
 
-import ast
 import os
 import sys
 from collections.abc import Iterable, Iterator, Mapping
@@ -114,11 +113,6 @@ def _start_own_kernel(name: str, output_path: str | None) -> Iterator[NotebookKe
 def has_parameters(cell: NotebookNode) -> bool:
     """Return whether a cell is a code cell with the tag `parameters`."""
     return cell.cell_type == "code" and "parameters" in cell.metadata.get("tags", [])
-
-
-def parameter_statements(nb: NotebookNode) -> list[ast.stmt]:
-    """Return the statements of the cells tagged `parameters`."""
-    return [statement for cell in nb.cells if has_parameters(cell) for statement in ast.parse(cell.source).body]
 
 
 def parameters_of(nb: NotebookNode) -> frozenset[str]:

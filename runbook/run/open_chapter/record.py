@@ -76,6 +76,7 @@ class ChapterRecord:
         self.directory = self._recording.directory
         self._notebook = KeptNotebook(chapter, log, self.directory, self._run) if log else None
         self.is_own = continued is None
+        self._plan = None if self.is_own else inputs.get("plan")  # a record of its own begins with it
         if self.is_own:
             print(f"record: {self.directory}")
         self._channel = Channel.of_environment()
@@ -107,6 +108,8 @@ class ChapterRecord:
             more |= {"parameters": self._parameters, **record.parameter_source(chapter.site)}
         if self._workspace is not None and self._workspace.was_run(chapter.number):
             more["again"] = True
+        if self._plan is not None:
+            more["plan"] = self._plan
         if chapter.reason:
             more["reason"] = chapter.reason
         if self._notebook is not None:

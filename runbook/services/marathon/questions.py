@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from functools import partial
 from typing import TypeVar
 
 from kazoo.client import KazooClient
@@ -13,6 +12,7 @@ from kazoo.exceptions import NoNodeError
 from runbook.cluster.cluster import Cluster, client_question, question
 from runbook.errors import NotFound, ServiceError
 from runbook.hosts.facts import HostFacts
+from runbook.hosts.facts.files import FileTree
 from runbook.secrets.logs import list_secrets
 from runbook.services.common.zookeeper_session import read_children, session_of
 from runbook.services.marathon.client import TIMEOUTS, InstanceView, Marathon
@@ -30,9 +30,10 @@ from runbook.services.marathon.instances.checks import (
 from runbook.services.marathon.task_history import KnownTask, merge_tasks
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.questions import last_statuses, leader_state, slave_hosts, slave_tasks
-from runbook.services.mesos.slave.sandbox import read_output
+from runbook.services.mesos.slave.sandbox import TaskOutput, read_output
 from runbook.site import Site
 from runbook.site.app_chapters import is_demonstration, own_apps
+from runbook.site.secret_files import directory_of
 
 T = TypeVar("T")
 
@@ -202,12 +203,17 @@ def read_task_log(
         hint = "its slave is not in the parameter file, or no longer answers"
         raise NotFound(f"the host of {task.id} is unknown: {task.host}", hint)
     secrets = app_secrets(cluster, task.app) if app_of_task(task.id) and site.having("marathon") else ()
-    read = partial(read_output, site, task=task.id, stream=stream, most=most, executor=task.executor)
-    output = cluster.hosts.only(task.host).examine_checked(lambda fresh: read(facts or fresh))[task.host]
+
+    def read(host: HostFacts) -> tuple[TaskOutput | None, list[str]]:
+        files = host.value(FileTree(directory_of(task.app))) if app_of_task(task.id) else None
+        in_files = [file.text.strip() for file in files or () if file.kind == "file"]  # Marathon does not know these
+        return read_output(site, host, task.id, stream, most, task.executor), in_files
+
+    output, in_files = cluster.hosts.only(task.host).examine_checked(lambda fresh: read(facts or fresh))[task.host]
     if output is None:
         hint = "a task that was never launched has none, and a slave removes old sandboxes"
         raise NotFound(f"{task.host} has no {stream} of {task.id}", hint)
-    return output.mask(secrets), output.size
+    return output.mask([*secrets, *in_files]), output.size
 
 
 def answering_client(cluster: Cluster) -> Marathon:

@@ -118,6 +118,18 @@ def test_revert_takes_the_version_of_its_plan(web: OneApp) -> None:
     assert web.fake.sent == [{"version": version(1)}]
 
 
+def test_the_versions_of_an_undeclared_app_show_no_text_that_may_be_a_secret(web: OneApp) -> None:
+    def having(secret: str) -> Json:
+        return {**WEB, "cmd": secret, "labels": {"UP": secret}, "env": {"DSN": secret}, "fetch": [{"uri": secret}]}
+
+    web.has(having("Winter2025"), having("Winter2026"))
+    operation = web.open("revert", {}, "plan")
+    shown = operation.show_versions().cells.to_json()
+    operation.change()
+    assert "labels.UP changed" in shown
+    assert "Winter" not in shown + (operation.directory / journal.NAME).read_text()
+
+
 def test_revert_keeps_the_present_secret_and_records_no_former_one(web: OneApp) -> None:
     former = {**WEB, "cmd": "serve 1", "env": {"SEED": "1111-2222", "GONE": "former-value"}}
     web.has(former, {**WEB, "env": {"SEED": "1111-3333"}})

@@ -211,6 +211,12 @@ def test_the_log_of_an_ended_task_lacks_the_secrets_of_all_versions(run: Reading
         run.log(FAILED)
 
 
+def test_a_log_lacks_the_secret_files_of_its_app(run: Readings, cluster: IncidentCluster) -> None:
+    cluster.host.write("/etc/runbook/app_hello/DB_PASSWORD", "otter-Zq8v")
+    cluster.print(FAILED, "stdout", "logging in with otter-Zq8v")
+    assert run.log(FAILED) == "logging in with ***\n"
+
+
 def test_no_log_is_shown_while_its_secrets_are_unknown(run: Readings, cluster: IncidentCluster) -> None:
     cluster.print(FAILED, "stdout", "heron-7")
     cluster.answers["marathon"].clear()

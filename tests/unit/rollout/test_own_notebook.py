@@ -10,6 +10,7 @@ import pytest
 from nbformat.v4 import new_code_cell, new_markdown_cell, new_notebook
 
 from runbook.records import record
+from runbook.run.approvals.last_plan import applies_of
 from tests.support.running.entries import COMMANDS, NOTEBOOK, SITE, shop_in
 
 pytestmark = pytest.mark.slow
@@ -70,7 +71,7 @@ def read_outputs(notebook):
     return [output.get("data", {}).get("text/plain", "") for cell in cells for output in cell.get("outputs", ())]
 
 
-def test_papermill_applies_its_own_plan_with_the_parameters_of_that_plan(shop):
+def test_papermill_applies_its_own_plan(shop):
     status, plan = papermill(shop, "plan", greeting="hi")
     shown = read_outputs(shop.directory / "out.ipynb")
 
@@ -78,7 +79,7 @@ def test_papermill_applies_its_own_plan_with_the_parameters_of_that_plan(shop):
     assert [("motd" in text, "wipe" in text) for text in shown[:-1] if text] == [(True, False), (False, True)]
     assert f"mode apply and plan outputs/{plan.name}" in shown[-1]
 
-    status, applied = papermill(shop, "apply", plan=plan)
+    status, applied = papermill(shop, "apply", plan=plan, greeting="hi")
 
     assert (status, read_hosts(shop)) == (0, ("hi", True)), shop.log.read_text()
     history = record.history_of(applied)
@@ -149,8 +150,11 @@ def test_a_person_applies_a_plan_of_the_terminal(shop):
     browser = shop.connect_browser()
 
     edited = f'{parameters}\nsite_file, mode, plan = "{shop.directory / SITE}", "apply", "{plan.name}"'
+    browser.run(f'{edited}\ngreeting = "hi"')
+    assert "greeting: is 'hi'" in browser.run_and_read(cells[0], "opening")[1]
     assert [browser.run(cell) for cell in (edited, *cells)] == ["ok"] * 4
     assert read_hosts(shop) == ("hello", True)
+    assert len(applies_of(plan.name, shop.directory / "outputs")) == 1
 
 
 @long
@@ -165,11 +169,12 @@ def test_a_plan_is_refused_after_an_edit(shop, edited):
 
 
 @long
-def test_a_plan_is_refused_for_other_parameters(shop):
-    _, plan = papermill(shop, "plan")
+@pytest.mark.parametrize(("planned", "applied"), [({}, {"greeting": "hi"}), ({"greeting": "hi"}, {})])
+def test_a_plan_is_refused_for_other_parameters(shop, planned, applied):
+    _, plan = papermill(shop, "plan", **planned)
 
-    assert papermill(shop, "apply", plan=plan, greeting="hi") == (1, None)
-    assert f"greeting: is 'hi', but {plan.name} was made with 'hello'" in shop.log.read_text()
+    assert papermill(shop, "apply", plan=plan, **applied) == (1, None)
+    assert f"but {plan.name} was made with" in shop.log.read_text()
 
 
 @long
@@ -185,8 +190,16 @@ def test_yes_reaches_a_notebook_without_approve_all(shop):
     assert (run(shop, *COMMANDS["runbook"]("apply"), "--yes")[0], read_hosts(shop)) == (0, ("hello", True))
 
 
-def test_a_cell_cannot_turn_a_plan_into_an_apply(shop):
-    write_notebook(shop, opening=OPENING.replace("mode=mode", 'mode="apply"'))
+@pytest.mark.parametrize(
+    "opening",
+    [
+        f'# Parameters\nmode = "apply"\n{OPENING}',
+        pytest.param(OPENING.replace("mode=mode", 'mode="apply"'), marks=long),
+    ],
+    ids=["assigned", "passed"],
+)
+def test_a_cell_cannot_turn_a_plan_into_an_apply(shop, opening):
+    write_notebook(shop, opening=opening)
 
     assert run(shop, *COMMANDS["runbook"]("plan"))[0] != 0
     assert read_hosts(shop) == (None, False)

@@ -1,4 +1,4 @@
-"""What `Runbook` refuses before it reads a host."""
+"""What `Runbook` and the parameter `plan` refuse before a host is read."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from runbook import File, Runbook
+from runbook import File, Operation, Runbook, section
 from runbook.errors import ParameterError
 
 STEP = File("/etc/motd", "hello")
@@ -53,3 +53,40 @@ def test_bad_approvals_leave_no_record(site_file, options, message):
         Runbook.open(site_file, **options)
 
     assert not (site_file.parent / "outputs").exists()
+
+
+class Tidy(Operation):
+    number, title, takes_lock = "tidy", "Tidy", False
+
+    def configure(self, **given):
+        self.arguments = given
+
+    @section("1", "Ask")
+    def ask_first(self):
+        self.ask("tidy", "files are lost")
+
+
+def make_plan(site_file, **arguments):
+    operation = Tidy.open(site_file, **arguments)
+    operation.ask_first()
+    return operation.finish().directory
+
+
+def test_a_program_applies_its_plan(site_file):
+    arguments = {"paths": (site_file, "b")}
+    operation = Tidy.open(site_file, "apply", plan=make_plan(site_file, **arguments), **arguments)
+    operation.ask_first()
+    assert not operation.finish().outcome.is_failure
+
+
+@pytest.mark.parametrize(
+    ("planned", "applied"), [({"only": "a"}, {}), ({}, {"command": "reboot"}), ({"only": "a"}, {"only": "b"})]
+)
+def test_a_program_cannot_apply_a_plan_with_other_arguments(site_file, planned, applied):
+    plan = make_plan(site_file, **planned)
+    with pytest.raises(ParameterError, match="was made with"):
+        Tidy.open(site_file, "apply", plan=plan, **applied)
+
+
+def test_the_record_has_no_password_of_a_program(site_file):
+    assert "Zq8vLkp3" not in (make_plan(site_file, password="Zq8vLkp3") / "journal.jsonl").read_text()
