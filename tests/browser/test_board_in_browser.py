@@ -133,6 +133,7 @@ def test_an_app_that_keeps_dying_has_a_warning_and_its_whole_reason(page: Page, 
     open_app(page, cluster, "/flaky")
     message = "Docker container run error: Container exited on error: exited with status 1"
     failure = {"state": "TASK_FAILED", "message": message, "timestamp": datetime.now(UTC).isoformat()}
+    failure |= {"taskId": "flaky.0c1d2e3f-1111-11e6-8888-0242ac110002", "host": "127.0.0.1"}
     cluster.marathon.apps["/flaky"]["lastTaskFailure"], cluster.dying = failure, "flaky"
     expect(row(page, "Apps", "/flaky")).to_contain_text("⚠ keeps dying")
     expect(page.get_by_role("heading", name="/flaky", level=2)).to_contain_text("⚠ keeps dying")

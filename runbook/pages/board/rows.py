@@ -181,12 +181,12 @@ def _describe_failure(failure: Mapping[str, Any] | None) -> str:
 
 def instance_columns(labels: Labels) -> Sequence[Column]:
     return (
-        Column(labels("task"), 24, "mono"),
+        Column(labels("task"), 21, "mono"),
         Column(labels("host"), 13),
         Column(labels("state"), 11, "state"),
-        Column(labels("started"), 15, "text", moment),
-        Column(labels("ended"), 15, "text", moment),
-        Column(labels("message"), 22),
+        Column(labels("started"), 19, "text", moment),
+        Column(labels("ended"), 19, "text", moment),
+        Column(labels("message"), 17),
     )
 
 
