@@ -9,6 +9,7 @@ from typing import Any
 
 from IPython.core.getipython import get_ipython
 
+from runbook._util.interactive import is_interactive
 from runbook._util.names import PAPERMILL_PATHS
 from runbook.run.cells import notebook_copy, outline
 from runbook.run.cells.parameter_cells import is_injected, list_assigned, read_literals
@@ -52,6 +53,8 @@ def _split_cells() -> tuple[str, list[str]]:
     """Return the source of the cell that papermill has added, if any, and those of the other cells that have run."""
     shell = get_ipython()
     cells = list(shell.history_manager.input_hist_parsed) if shell and shell.history_manager else []
+    if is_interactive():  # papermill has no part in a person's run, whose edited cells may begin with its comment
+        return "", cells
     candidates = Counter(source.strip() for source in cells if is_injected(source))
     if candidates and (path := notebook_copy.find_running()):  # an author may begin a cell with the same comment
         candidates -= Counter(source.strip() for source in outline.read_cells(path, "code"))
