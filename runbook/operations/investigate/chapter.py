@@ -203,4 +203,4 @@ def _interleave_apps(tasks: list[KnownTask]) -> list[KnownTask]:
 
 
 def _format_times(frame: pd.DataFrame) -> pd.DataFrame:
-    return frame.assign(**{name: to_cells(frame[name], time_cell) for name in frame.select_dtypes("datetimetz")})
+    return frame.assign(**{str(name): to_cells(frame[name], time_cell) for name in frame.select_dtypes("datetimetz")})

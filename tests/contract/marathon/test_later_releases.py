@@ -71,6 +71,17 @@ def test_the_members_of_curators_latch_are_found(later: Marathons, site: Site) -
     assert "-latch-" in leader.znode
 
 
+def test_the_leader_tells_the_message_of_an_ended_task(later: Marathons, masters: Masters) -> None:
+    url, name = f"{later.leader().url}/v2/apps", fresh("exits")
+    requests.post(url, json={"id": name, "cmd": "exit 3", "cpus": 0.1, "mem": 32}, timeout=10).raise_for_status()
+    try:
+        eventually(lambda: masters.cluster().failures, "a task has failed")
+        status = masters.leader().last_statuses()[masters.cluster().failures[0].id]
+    finally:
+        requests.delete(f"{url}/{name.lstrip('/')}?force=true", timeout=10).raise_for_status()
+    assert (status["state"], status["message"]) == ("TASK_FAILED", "Command exited with status 3")
+
+
 def test_marathon_has_not_the_faults_of_1_1_1(later: Marathons) -> None:
     leader, name = later.leader(), fresh("shop/worker")
     (task,) = leader.deploy({"id": name, **SLEEP, "dependencies": ["/outside"]})["tasks"]

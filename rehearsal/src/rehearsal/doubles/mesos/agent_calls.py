@@ -1,14 +1,16 @@
-"""DEACTIVATE_AGENT, DRAIN_AGENT and REACTIVATE_AGENT at `/api/v1`.
+"""GET_TASKS, DEACTIVATE_AGENT, DRAIN_AGENT and REACTIVATE_AGENT at `/api/v1`.
 
 Source: `src/master/http.cpp` of Mesos 1.11.0. Its other calls, `mark_gone` and `max_grace_period` are not implemented.
+GET_TASKS has only the ids, states and statuses of tasks.
 """
 
 from collections.abc import Callable
 
 from ..common.http import Json, Request, Response
-from .http import not_allowed, text
+from .http import not_allowed, ok, text
 from .maintenance import Maintenance, machine_of
 from .state import Cluster, RegisteredSlave
+from .tasks import Task
 
 CALLS = ("DEACTIVATE_AGENT", "DRAIN_AGENT", "REACTIVATE_AGENT")
 
@@ -26,6 +28,8 @@ class AgentCalls:
             return not_allowed(request, "POST")
         call = request.json()
         kind = call.get("type")
+        if kind == "GET_TASKS":
+            return ok({"type": kind, "get_tasks": self._list_tasks()})
         if kind not in CALLS:
             return text(501, f"the double does not implement {kind}")
         slave_id, cluster = call[kind.lower()]["agent_id"]["value"], self._cluster
@@ -50,6 +54,21 @@ class AgentCalls:
             cluster.deactivated = deactivated
             self.enforce(slave)
         return text(200)
+
+    def _list_tasks(self) -> Json:
+        """Return the tasks with their whole statuses, of which `Master::updateTask` clears only `data`."""
+
+        def show(task: Task) -> Json:
+            statuses = [{key: value for key, value in status.items() if key != "data"} for status in task.statuses]
+            return {"task_id": {"value": task.id}, "state": task.state, "statuses": statuses}
+
+        cluster = self._cluster
+        with cluster.lock:
+            frameworks = (*cluster.frameworks.values(), *cluster.completed)
+            return {
+                "tasks": [show(task) for slave in cluster.slaves.values() for task in slave.tasks.values()],
+                "completed_tasks": [show(task) for framework in frameworks for task in framework.completed],
+            }
 
     def enforce(self, slave: RegisteredSlave) -> None:
         """Withdraw the offers of a deactivated slave, and end the tasks of a drained one. Hold the cluster's lock."""
