@@ -54,6 +54,7 @@ AREAS = {
 
 TESTS = (
     "tests/simulation/test_data_first.py",
+    "tests/simulation/test_first_rollout.py",
     "tests/simulation/test_histories.py",
     "tests/simulation/test_rollback_*.py",
     "tests/unit/operations/drain/test_drain_command.py",

@@ -77,6 +77,14 @@ class Activation(Restart):
         )
 
 
+@pytest.mark.parametrize(("action", "changed"), [("start", ["node1", "node2"]), ("stop", ["node1"])])
+def test_a_first_start_that_stops_a_service_takes_turns(fleet: Fleet, action: str, changed: list[str]) -> None:
+    step, silent = Activation(actions=(action,)), CheckOutcome(False, "silent")
+    with fleet.hosts() as hosts, pytest.raises(CheckFailed, match="node1 is back"):
+        hosts.rolling([step], until=lambda host: silent, patience=0.0, never_ran=lambda: True)
+    assert restarted(fleet) == changed
+
+
 @pytest.mark.parametrize(
     ("step", "written", "is_within"),
     [

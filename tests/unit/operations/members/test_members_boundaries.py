@@ -178,6 +178,11 @@ def test_masters_that_may_lead_leave_last(ensemble: MasterEnsemble, order: str) 
     assert "".join(host.name[-1] for host in fencing_order(ensemble, site(order).hosts)) == order
 
 
+def test_masters_without_a_vote_leave_before_those_that_keep_the_quorum() -> None:
+    order = fencing_order(masters(3, 3, 3), site("123").hosts, voting={"node1", "node3"})
+    assert [host.name for host in order] == ["node2", "node1", "node3"]
+
+
 @pytest.mark.parametrize(("needed", "holds"), [(2, True), (3, False)])
 def test_a_master_votes_if_its_log_or_its_metric_shows_it(
     needed: int, holds: bool, monkeypatch: pytest.MonkeyPatch
