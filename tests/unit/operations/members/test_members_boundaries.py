@@ -179,8 +179,8 @@ def test_masters_that_may_lead_leave_last(ensemble: MasterEnsemble, order: str) 
 
 
 def test_masters_without_a_vote_leave_before_those_that_keep_the_quorum() -> None:
-    order = fencing_order(masters(3, 3, 3), site("123").hosts, voting={"node1", "node3"})
-    assert [host.name for host in order] == ["node2", "node1", "node3"]
+    order = fencing_order(masters(2, 2, 2), site("123").hosts, voting={"node1", "node2"})
+    assert [host.name for host in order] == ["node3", "node2", "node1"]
 
 
 @pytest.mark.parametrize(("needed", "holds"), [(2, True), (3, False)])
