@@ -6,7 +6,16 @@ from dataclasses import replace
 
 import pytest
 
-from runbook.engine.gates.limit import ChangeEffect, DiffLines, HostLimit, ListedChange, PlanLimit, ProposedChange
+from runbook.engine.gates.limit import (
+    LISTING,
+    VERSION,
+    ChangeEffect,
+    DiffLines,
+    HostLimit,
+    ListedChange,
+    PlanLimit,
+    ProposedChange,
+)
 
 FILE, OTHER = "/etc/shop/shop.conf", "/etc/other"
 UNLISTED, DIFFERENT = "not in the plan", "the plan showed another difference"
@@ -152,6 +161,16 @@ def test_a_file_is_edited_unless_the_plan_saw_it_so_or_the_apply_left_it_so(
 ) -> None:
     limit = HostLimit([listed(writing("+1", mark))], {FILE: ["planned"]}, effects)
     assert limit.objection(writing("+1", mark)) == (f"changed since the plan: {FILE}" if is_edited else "")
+
+
+@pytest.mark.parametrize(("key", "mark"), [(f"{LISTING}/etc/shop", FILE), (VERSION + FILE, "new")])
+@pytest.mark.parametrize(("touched", "objection"), [(FILE, ""), (OTHER, f"changed since the plan: {FILE}")])
+def test_a_new_file_or_version_is_foreign_unless_the_apply_touched_it(
+    key: str, mark: str, touched: str, objection: str
+) -> None:
+    change = replace(setting("+1"), files={key: [mark]})
+    limit = HostLimit([listed(change)], {key: []}, [made(setting("+2", "earlier", touched))])
+    assert limit.objection(change) == objection
 
 
 @pytest.mark.parametrize(("seen", "objection"), [({FILE: ["planned"]}, ""), ({}, UNLISTED)])

@@ -78,6 +78,27 @@ def test_no_stop_counts_on_a_member_without_data(members: Ensemble, spared: list
         assert members.order(site(3).hosts)[0].name == spared[0]
 
 
+DISK_FAILED = replace(FOLLOWER, unread="Input/output error")
+
+
+@pytest.mark.parametrize("unreliable", [LOST, DISK_FAILED])
+def test_no_host_leaves_a_quorum_that_needs_a_member_without_readable_data(unreliable: EnsembleMember) -> None:
+    assert not ensemble(serving("leader", 2), FOLLOWER, unreliable).does_without("node2")
+    assert not ensemble(serving("leader", 1), unreliable, STOPPED).can_spare_former("old").holds
+
+
+def test_a_refusal_counts_no_fewer_than_no_members_and_names_the_first_unreadable_one() -> None:
+    outcome = ensemble(serving("leader", 0), DISK_FAILED, replace(DISK_FAILED, unread="it hangs")).can_spare("node1")
+    assert outcome.text.startswith("0 members in sync remain")
+    assert outcome.text.endswith("cannot be read: node2 (Input/output error)")
+    assert outcome.hint.endswith("on node2")
+
+
+def test_a_leader_without_followers_in_sync_counts_itself() -> None:
+    outcome = ensemble(serving("leader", 0), OBSERVER).can_spare("node2")
+    assert (outcome.holds, outcome.text) == (True, "1 members in sync remain without node2, quorum needs 1")
+
+
 def test_no_stop_counts_on_a_member_whose_files_cannot_be_read(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(zookeeper_ensemble, "ask", lambda _: ensemble(serving("leader", 2), FOLLOWER, FOLLOWER))
     members = ensemble_of(site(3), {"node3": RunningMember("", "", ZooCfg(""), problem="Input/output error")})
