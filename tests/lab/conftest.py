@@ -42,7 +42,7 @@ ORDER = (
     *("test_set_a_flag", "test_rollback_nodes", "test_facts_nodes"),
     "test_upgrade",
     *("test_own_apps_nodes", "test_one_app", "test_own_cluster", "test_reviewed_plan", "test_planned_writes"),
-    *("test_tutorial", "test_benchmarks_nodes"),
+    *("test_own_procedure", "test_tutorial", "test_benchmarks_nodes"),
     "test_backup_nodes",
     *("test_backup_parts_nodes", "test_backup_faults_nodes"),
     *("test_restore_into_nodes", "test_binary_log"),
