@@ -301,7 +301,7 @@ def _build_closing_files(
     directory: Path, history: History, text: bytes, note: Callable[[str], None]
 ) -> Mapping[Path, bytes]:
     """Return the content of each closing file, in the order of publication. `text`: the complete journal."""
-    # These import jinja2, nbformat and requests, which a starting kernel does not need.
+    # These import jinja2 and requests, which a starting kernel does not need.
     from runbook.records import report, signatures
 
     page = report.render(directory, history).encode()

@@ -77,15 +77,16 @@ def make_read_only(path: Path) -> None:
 
 def _copy_as_javascript(value: Mapping[str, Any]) -> dict[str, Any]:
     """Return a deep copy with the numbers that a browser would send back: `1.0` is `1` there, and NaN is null."""
-    text = json.dumps(value, default=_encode_bytes)
+    text = json.dumps(value, default=encode_bytes)
     copy: dict[str, Any] = json.loads(
         text, parse_float=_round_number, parse_int=_round_number, parse_constant=_round_number
     )
     return copy
 
 
-def _encode_bytes(value: bytes) -> str:
-    return value.decode("ascii")  # as nbformat does: the bytes of a picture are base64 already
+def encode_bytes(value: bytes) -> str:
+    """Return the bytes of a picture as JSON stores them. They are base64 already."""
+    return value.decode("ascii")
 
 
 def _round_number(text: str) -> float | None:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import base64
 import glob
+import json
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -14,11 +15,9 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any
 
-import nbformat
-from nbformat import NotebookNode
-
 from runbook.errors import RecordError
 from runbook.records import files
+from runbook.records.drafts import Cell
 from runbook.records.history import ChapterHistory
 from runbook.records.journal import MALFORMED
 from runbook.records.section_history import SectionHistory
@@ -89,34 +88,36 @@ def outputs_of(directory: Path, chapter: ChapterHistory) -> Outputs:
 def _read_cells(path: Path) -> tuple[list[_Cell], str]:
     """Return the cells that were run and an empty text, or no cells and the reason why the notebook cannot be read."""
     try:
-        return list(_list_executed_cells(nbformat.reads(files.read(path).decode(), as_version=4))), ""
+        return list(_list_executed_cells(json.loads(files.read(path))["cells"])), ""
     except RecordError as error:
         return [], error.message
-    except (*MALFORMED, nbformat.ValidationError) as error:  # a damaged notebook must not prevent the report
+    except MALFORMED as error:  # a damaged notebook must not prevent the report
         return [], f"{path.name} cannot be read: {type(error).__name__}"
 
 
-def _list_executed_cells(notebook: NotebookNode) -> Iterator[_Cell]:
+def _list_executed_cells(cells: list[Cell]) -> Iterator[_Cell]:
     """Yield each code cell that papermill or JupyterLab has run, with its times and pictures."""
-    for cell in notebook.cells:
-        papermill, jupyterlab = (cell.metadata.get(name, {}) for name in ("papermill", "execution"))
+    for cell in cells:
+        papermill, jupyterlab = (cell["metadata"].get(name, {}) for name in ("papermill", "execution"))
         began = papermill.get("start_time") or jupyterlab.get("iopub.execute_input")
         ended = papermill.get("end_time") or jupyterlab.get("shell.execute_reply")
-        if cell.cell_type == "code" and began and ended:
+        if cell["cell_type"] == "code" and began and ended:
             started = datetime.fromisoformat(began)
             started = started.replace(microsecond=started.microsecond // 1000 * 1000)  # as precise as the journal
             yield _Cell(started, datetime.fromisoformat(ended), tuple(_extract_pictures(cell)))
 
 
-def _extract_pictures(cell: NotebookNode) -> Iterator[Picture]:
+def _extract_pictures(cell: Cell) -> Iterator[Picture]:
     """Yield a cell's SVG, PNG and HTML outputs, except HTML that the report draws from the journal."""
-    title = cell.source.strip().splitlines()[-1] if cell.source.strip() else ""
-    for output in cell.outputs:
+    source = "".join(cell["source"]).strip()  # a file has a text whole, or as a list of lines
+    title = source.splitlines()[-1] if source else ""
+    for output in cell["outputs"]:
         data: dict[str, Any] = output.get("data", {})
         if "image/svg+xml" in data:
-            encoded = base64.b64encode(data["image/svg+xml"].encode()).decode()
+            encoded = base64.b64encode("".join(data["image/svg+xml"]).encode()).decode()
             yield Picture(title, source=f"data:image/svg+xml;base64,{encoded}")
         elif "image/png" in data:
-            yield Picture(title, source=f"data:image/png;base64,{''.join(data['image/png'].split())}")
-        elif data.get("text/html") and not _DRAWN_HERE.search(data["text/html"]):
-            yield Picture(title, html=_SCRIPT.sub("", data["text/html"]))
+            encoded = "".join("".join(data["image/png"]).split())
+            yield Picture(title, source=f"data:image/png;base64,{encoded}")
+        elif (html := "".join(data.get("text/html", ""))) and not _DRAWN_HERE.search(html):
+            yield Picture(title, html=_SCRIPT.sub("", html))

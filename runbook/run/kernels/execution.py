@@ -21,7 +21,7 @@ from papermill.log import logger
 from runbook.errors import RecordError
 from runbook.output import OUTPUT
 from runbook.records import files, record
-from runbook.run.cells.masking import NotebookSerializer, redact_outputs
+from runbook.run.cells.masking import NotebookSerializer, mask_outputs
 from runbook.run.kernels.cell_log import LARGEST_OUTPUT, measure_output
 from runbook.run.kernels.kernel import NotebookKernel
 from runbook.run.kernels.pulse import Pulse
@@ -62,7 +62,8 @@ class NotebookState(NotebookExecutionManager):  # type: ignore[misc]
 
     def cell_complete(self, cell: NotebookNode, cell_index: int | None = None, **options: Any) -> None:
         """Mask secrets in the outputs of a cell, and record its end."""
-        redact_outputs(cell)
+        if "outputs" in cell:
+            cell.outputs = nbformat.from_dict(mask_outputs(cell))
         self._holding = cell.cell_type != "code"  # text changes nothing in the file
         super().cell_complete(cell, cell_index, **options)
         self._holding = False

@@ -21,6 +21,7 @@ from runbook.errors import RecordError, RunbookError
 from runbook.records import drafts, files, record
 from runbook.records.drafts import Cell
 from runbook.run.cells import notebook_copy, parameter_cells
+from runbook.run.cells.masking import mask_stored_cell
 from runbook.run.kernels.cell_log import CellLog, Output, RanCell
 from runbook.run.open_chapter import notebook_text
 from runbook.run.open_chapter.inputs import read_parameters
@@ -111,8 +112,6 @@ class KeptNotebook:
 
     def _format_line(self, slot: int, ran: RanCell, stored: Cell) -> bytes:
         """Return the masked line of a cell in the draft. For a new slot, find and remember the cell's passage."""
-        from runbook.run.cells.masking import mask_stored_cell  # imports nbformat, which a rollout's kernel can spare
-
         if slot not in self._positions:
             position = notebook_text.find_position(self._passages, ran, stored, self._last_position)
             self._positions[slot] = position
