@@ -13,7 +13,6 @@ imported when it is first used: `import runbook` loads nothing else, and affects
 """
 
 import sys
-from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -135,7 +134,9 @@ def __getattr__(name: str) -> object:
         )
     if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return getattr(import_module(_MODULES[name]), name)
+    from runbook._util.garbage import import_public
+
+    return getattr(import_public(_MODULES[name]), name)
 
 
 def __dir__() -> list[str]:

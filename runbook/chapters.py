@@ -5,9 +5,10 @@ A chapter's module is imported when its name is used, so that a notebook loads o
 
 from __future__ import annotations
 
-import importlib
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
+
+from runbook._util.garbage import import_public
 
 if TYPE_CHECKING:
     from runbook.operations.app import AppOperation as AppOperation
@@ -72,7 +73,8 @@ __all__ = sorted(MODULES)
 
 def operation(name: str) -> type[Chapter] | None:
     """Return the class behind the notebook `operations/NAME.ipynb`; None for a notebook of the user's own."""
-    kinds = (__getattr__(kind) for kind, module in MODULES.items() if module.startswith("runbook.operations."))
+    similar = (kind for kind in MODULES if kind.lower().startswith(name.replace("_", "")))  # spares the other imports
+    kinds = (__getattr__(kind) for kind in similar if MODULES[kind].startswith("runbook.operations."))
     return next((kind for kind in kinds if kind.number == name), None)
 
 
@@ -102,7 +104,8 @@ def __getattr__(name: str) -> Any:
     """Import and return the chapter class of this name, and set `LivePanels.create`. Raises AttributeError."""
     if name not in MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    module = import_public(MODULES[name])
     from runbook.run.live.panels import LivePanels
 
     LivePanels.create = _create_embedded_panel  # the chapters of the services may not import the pages
-    return getattr(importlib.import_module(MODULES[name]), name)
+    return getattr(module, name)

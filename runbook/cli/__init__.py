@@ -18,6 +18,7 @@ import click
 
 from runbook import __version__
 from runbook._util.exit_handlers import skip_final_collection
+from runbook._util.garbage import collect_rarely
 from runbook._util.stdio import VISIBLE, accept_any_text
 from runbook.cli import overview
 from runbook.cli.overview import EXIT_STATUSES as EXIT_STATUSES
@@ -133,6 +134,7 @@ class Commands(click.Group):
 
     def main(self, *args: Any, **kwargs: Any) -> Any:
         skip_iri_grammar()
+        collect_rarely()
         atexit.register(skip_final_collection)
         accept_any_text()
         with passwords.one_command():

@@ -93,11 +93,11 @@ def _list_argument_names(operation: str) -> set[str]:
 def run_operation(ctx: click.Context, name: str, site: Path, mode: str, options: Mapping[str, Any]) -> None:
     """Run an operation as `runbook operate` does, and exit. The options that it has as arguments become its `-p`."""
     from runbook._util.paths import upwards
-    from runbook.run.rollout.start import server_for
+    from runbook.run.rollout.server import provide_server
 
     notebooks = options["notebooks"] or upwards("notebooks")
     # The validation takes seconds to import the operation. Meanwhile the server imports it for the kernel.
-    with server_for({"operation": name, "notebooks": notebooks}) as server:
+    with provide_server({"operation": name, "notebooks": notebooks}) as server:
         texts = texts_of(ctx, name)
         invocation = Invocation.of(ctx, options.keys() - _list_argument_names(name))
         with _report_as_options(ctx):

@@ -160,5 +160,8 @@ def operate(
         ctx.exit(invocation.run(site))
     if site is None and "plan" not in invocation.given:
         raise click.UsageError("Missing argument 'SITE'.")
-    values = parameters_of(invocation, name, site, notebooks, parameters)
-    ctx.exit(invocation.run(site, operation=name, parameters=values))
+    from runbook.run.rollout.server import provide_server
+
+    with provide_server({"operation": name, "notebooks": notebooks}) as server:  # it imports during the validation
+        values = parameters_of(invocation, name, site, notebooks, parameters)
+        ctx.exit(invocation.run(site, operation=name, parameters=values, server=server))

@@ -126,12 +126,25 @@ def list_records(
         return
     rows = [row for row in rows if listing.matches(row, **period)]
     if hosts:
-        counted = (listing.on_hosts(row, history, hosts) for row, history in _read_histories(outputs, rows))
-        rows = [row for row in counted if row is not None]
+        rows = list(_count_on_hosts(outputs, rows, hosts))
     if as_json:
         print_json(msgspec.to_builtins(rows))
     else:
         _print_list(rows)
+
+
+def _count_on_hosts(outputs: Path, rows: Iterable[RecordRow], hosts: Sequence[str]) -> Iterator[RecordRow]:
+    """Yield the rows with steps on these hosts, and with their counts. Read no journal if all its steps were ok."""
+    from runbook.records import listing
+
+    for row in rows:
+        is_quiet = not (row.subjects or row.changed or row.failed or row.drift)
+        if is_quiet and not set(hosts).isdisjoint(row.hosts):
+            yield row
+            continue
+        for _, history in _read_histories(outputs, [row]):
+            if counted := listing.on_hosts(row, history, hosts):
+                yield counted
 
 
 def _read_histories(outputs: Path, rows: Iterable[RecordRow]) -> Iterator[tuple[RecordRow, History]]:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import functools
-import gc
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -71,9 +69,6 @@ def record_verify(
         raise click.UsageError(f"{path}: fleet runs are verified by `runbook fleet show RUN`")
     if (path / "sites").is_dir():
         echo(f"not verified here: the records of fleet runs; name {path / 'sites' / 'SITE'} for those", err=True)
-    # A parsed journal is thousands of objects without cycles: a search for garbage need not visit them.
-    ctx.call_on_close(functools.partial(gc.set_threshold, *gc.get_threshold()))
-    gc.set_threshold(100_000)
     chain = chain_in(path) if record_directories else None
     results = [verify(path)] if records.is_record(path) or not record_directories else []
     results += [verify(directory, chain) for directory in record_directories]

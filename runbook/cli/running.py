@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Collection
+from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -170,11 +171,17 @@ class Invocation:
 
         `more` adds options to `given`, or overrides them. In mode `apply` the run changes the hosts.
         """
-        from runbook.records import notification, signatures
-        from runbook.site import settings
+        from runbook.run.rollout.server import provide_server
 
-        with signatures.signing_with(self.sign), settings.given(notification.VARIABLE, self.notify):
-            finished = self._run_rollout(site, self.given | more)
+        given = self.given | more
+        with ExitStack() as stack:
+            if not (self.resume or self.retry_failed or "plan" in given):  # a record names the notebooks of these
+                given["server"] = stack.enter_context(provide_server(given))
+            from runbook.records import notification, signatures  # the server imports meanwhile
+            from runbook.site import settings
+
+            with signatures.signing_with(self.sign), settings.given(notification.VARIABLE, self.notify):
+                finished = self._run_rollout(site, given)
         if self.as_json:
             click.echo(json.dumps(finished.data(), indent=2))
         else:

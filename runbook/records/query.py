@@ -96,8 +96,9 @@ def _load_journal(connection: duckdb.DuckDBPyConnection, directory: Path) -> Non
     except FileNotFoundError:
         return
     connection.execute(
-        "INSERT INTO events SELECT ?, line FROM (SELECT unnest(?::VARCHAR[]) AS line) WHERE json_valid(line)",
-        [directory.name, text.split("\n")[:-1]],
+        "INSERT INTO events SELECT ?, line "
+        "FROM (SELECT unnest(string_split(?, chr(10))) AS line) WHERE json_valid(line)",
+        [directory.name, text.rpartition("\n")[0]],
     )
 
 
@@ -108,7 +109,8 @@ def _build_table_sql(table: str, columns: Mapping[str, str]) -> str:
         name if name == "record" else f"""{_build_field_sql(name)}::{kind or "VARCHAR"} AS "{name}" """
         for name, kind in columns.items()
     )
-    return f"CREATE TABLE {table} AS SELECT {', '.join(fields)} FROM events WHERE entry->>'event' = '{event}'"
+    form = "TABLE" if table == "records" else "VIEW"  # a view costs nothing unless the query uses it
+    return f"CREATE {form} {table} AS SELECT {', '.join(fields)} FROM events WHERE entry->>'event' = '{event}'"
 
 
 def _build_field_sql(name: str) -> str:

@@ -8,10 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
-from typing import ClassVar
-
-from rich.table import Table
-from rich.text import Text
+from typing import TYPE_CHECKING, ClassVar
 
 from runbook._util.wording import chapter_heading
 from runbook.engine import outcomes
@@ -29,6 +26,9 @@ from runbook.views.cells import to_typed
 from runbook.views.frames import pd
 from runbook.views.marks import MARKS
 from runbook.views.table_html import STYLE
+
+if TYPE_CHECKING:
+    from rich.table import Table
 
 
 @dataclass(frozen=True, repr=False)
@@ -106,6 +106,9 @@ class Summary:
 
     def __rich__(self) -> Table:
         """Return the table of sections for a terminal, coloured by outcome, with `remarks` below it."""
+        from rich.table import Table
+        from rich.text import Text
+
         table = Table(
             *self.COLUMNS, title=self.heading, caption=Text("\n".join(self.remarks())), caption_justify="left"
         )

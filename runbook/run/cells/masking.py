@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from itertools import starmap
 from typing import Any
 
 from runbook.records import notebook_files
@@ -23,18 +24,19 @@ class NotebookSerializer:
     """Serializes a running notebook after each cell. Only cells that changed are masked and formatted again."""
 
     def __init__(self) -> None:
-        self._texts: dict[str, str] = {}  # the cells as they are in the file, by their JSON before masking
+        self._known: dict[int, tuple[object, str]] = {}  # by position: a copy before masking, and the file's text
 
     def serialize(self, nb: Mapping[str, Any]) -> bytes:
         """Return the masked notebook, and cache its cells. A cached cell is not masked for secrets added later."""
-        keys = [json.dumps(cell, default=notebook_files.encode_bytes) for cell in nb["cells"]]
-        self._texts = {key: self._texts.get(key) or _mask_and_format_cell(key) for key in keys}
-        return notebook_files.join_cells(nb, (self._texts[key] for key in keys))
+        return notebook_files.join_cells(nb, starmap(self._format_cell, enumerate(nb["cells"])))
 
-
-def _mask_and_format_cell(plain: str) -> str:
-    """Mask the secrets in a cell, given as JSON, and return its text for the notebook file."""
-    return notebook_files.format_cell(mask_stored_cell(json.loads(plain)))
+    def _format_cell(self, position: int, cell: Mapping[str, Any]) -> str:
+        copy, text = self._known.get(position, (None, ""))
+        if copy != cell:
+            plain = json.loads(json.dumps(cell, default=notebook_files.encode_bytes))
+            text = notebook_files.format_cell(mask_stored_cell(plain))
+            self._known[position] = plain, text
+        return text
 
 
 def mask_stored_cell(stored: Mapping[str, Any]) -> dict[str, Any]:

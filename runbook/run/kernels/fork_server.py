@@ -29,11 +29,13 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Self
 
-from runbook.run.kernels import kernel_app, stopping
+from runbook._util.garbage import collect_rarely
+from runbook.run.kernels import kernel_app
 from runbook.run.kernels.startup import skip_iri_grammar
 
 ENVIRONMENT = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "LC_", "TZ", "TMPDIR", "PYTHON", "VIRTUAL_ENV", "LD_LIBRARY_")
@@ -48,7 +50,11 @@ ON_USE = (
     "IPython.core.logger",
     "IPython.core.oinspect",
     "IPython.extensions.storemagic",
+    "humanize",
     "psutil",
+    "runbook.hosts.ssh.fabric_connection",
+    "runbook.run.kernels.stopping",
+    "runbook.run.open_chapter.connections",
     "sqlite3",
     "tenacity",
     "tornado.platform.asyncio",
@@ -247,7 +253,9 @@ def serve(control: socket.socket, preloaded: Sequence[str] = ()) -> Request | No
         importlib.import_module(name)
     for name in (*ON_USE, *LIBRARIES, *preloaded[:1]):  # the first kernel would import them a second time
         _preload_module(name)
-    to_preload = list(preloaded[1:])  # imported while no kernel is requested
+    to_preload: list[Callable[[], None]] = [partial(_preload_module, name) for name in preloaded[1:]]
+    if to_preload:
+        to_preload.append(_preload_rules)
     with _watch_child_exits() as ended:
         while True:
             ready, _, _ = select.select([control, ended], [], [], 0 if to_preload else None)
@@ -270,13 +278,19 @@ def serve(control: socket.socket, preloaded: Sequence[str] = ()) -> Request | No
                     to_preload.clear()
                 for stream in streams:
                     os.close(stream)
-            elif to_preload:
-                _preload_module(to_preload.pop(0))
+            elif to_preload:  # no kernel is requested
+                to_preload.pop(0)()
 
 
 def _preload_module(name: str) -> None:
     with contextlib.suppress(ImportError, AttributeError):  # the cell with this import will show the error
         pkgutil.resolve_name(name)
+
+
+def _preload_rules() -> None:
+    from runbook.cluster.causes.catalogue import all_rules  # most chapters end with a diagnosis
+
+    all_rules()
 
 
 @contextlib.contextmanager
@@ -306,6 +320,8 @@ def _reap_kernels(running: dict[int, socket.socket]) -> None:
 
 def run_kernel(request: Request) -> None:
     """Turn this process, a copy of the server, into a Jupyter kernel as `kernel_app` starts it."""
+    from runbook.run.kernels import stopping  # a command starts its server before it imports pydantic
+
     arguments = request.accept()
     sys.argv = ["ipykernel_launcher", *arguments]
     stopping.watch_parent(os.getppid())
@@ -336,6 +352,7 @@ def main() -> None:
     gc.disable()  # imports leave next to no garbage
     with prepare() as control:
         request = serve(control, sys.argv[2:])
+    collect_rarely()
     gc.enable()
     if request is not None:
         inherited += sys.modules.keys() - {"__main__", "builtins", "sys"}

@@ -2,6 +2,7 @@
 
 start         begin a rollout, or continue one that failed
 request       the typed options of a rollout
+server        start the fork server of their kernels
 preparation   choose the notebooks, validate and hash, before there is a record
 own_code      the user's own chapters, validated before any notebook runs
 validation    the problems of a working directory that its files alone show

@@ -12,9 +12,6 @@ package once, so that the Jupyter kernel of each chapter starts quickly.
 
 from __future__ import annotations
 
-import os
-import re
-from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -22,8 +19,8 @@ from typing import TYPE_CHECKING, Any
 from runbook.errors import RecordError
 from runbook.records import record
 from runbook.records.history import History
-from runbook.run.kernels import fork_server
 from runbook.run.rollout.request import Options, Retried, RolloutRequest
+from runbook.run.rollout.server import provide_server
 from runbook.secrets import MASK
 
 if TYPE_CHECKING:  # these import papermill, which must not delay the start of the fork server
@@ -40,7 +37,8 @@ def start(site_file: Path, options: Options, resumed: Resumption | None = None) 
 
 def launch(request: RolloutRequest) -> Finished:
     """Run a request to its end, and return the result. Starts and stops a fork server, unless the request has one."""
-    with _provide_fork_server(request) as server:  # it imports at the same time as this process
+    options = {name: getattr(request, name) for name in ("server", "notebooks", "operation", "chapters")}
+    with provide_server(options) as server:  # it imports at the same time as this process
         from runbook.run.rollout import run
 
         return run.run(replace(request, server=server))
@@ -104,34 +102,6 @@ def apply_plan(site_file: Path | None, given: Options) -> Finished:
 def operation_of(directory: Path) -> str | None:
     """Return the name of the operation that left a record; None for a rollout of chapters. Raises RecordError."""
     return _read_history(directory).operation
-
-
-def server_for(options: Options) -> AbstractContextManager[fork_server.ForkServer | None]:
-    """Return a context manager that yields the fork server for a run with these options.
-
-    It starts and stops a new server, unless the option `server` has one.
-    """
-    return _provide_fork_server(RolloutRequest.of_options(Path(), options))  # the server does not depend on the site
-
-
-def _provide_fork_server(request: RolloutRequest) -> AbstractContextManager[fork_server.ForkServer | None]:
-    """Return a context manager that yields the request's fork server, or else starts and stops a new one."""
-    if request.server is not None:
-        return nullcontext(request.server)
-    imports = _find_notebook_imports(request.notebooks, request.operation)
-    return fork_server.started(imports, one_kernel=request.operation is not None)
-
-
-def _find_notebook_imports(directory: Path, operation: str | None) -> list[str]:
-    """Return what the notebooks in `directory` import from this package, as `module:name`, for the fork server.
-
-    With `operation`, only its notebook is read; otherwise those of all chapters. Modules of the user are left to the
-    kernels: they may read the environment, which the server does not have.
-    """
-    paths = [directory / "operations" / f"{operation}.ipynb"] if operation else sorted(directory.glob("[0-9]*.ipynb"))
-    text = "".join(path.read_text("utf-8", errors="replace") for path in paths if os.access(path, os.R_OK))
-    imports = re.findall(r"from (runbook(?!\.own\b)(?:\.\w+)*) import (\w+)", text)
-    return list(dict.fromkeys(f"{module}:{name}" for module, name in imports))
 
 
 def _inherit_options(history: History) -> dict[str, Any]:
