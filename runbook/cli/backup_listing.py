@@ -45,13 +45,10 @@ def _describe_proofs(item: Backup) -> str:
 
 def _describe_proofs_and_gaps(item: Backup) -> str:
     """Return the results of the proofs, and the parts that could have one and have none."""
-    from runbook.operations.backup.part import Part
-    from runbook.operations.backup.parts import PARTS
-    from runbook.store.proofs import proofs_of
+    from runbook.store.proofs import PROVABLE, proofs_of
 
-    provable = {kind.name for kind in PARTS if kind.prove is not Part.prove}
     texts = [_describe_proofs(item)]
-    if unproved := sorted(provable.intersection(item.manifest.parts) - proofs_of(item).keys()):
+    if unproved := sorted(PROVABLE.intersection(item.manifest.parts) - proofs_of(item).keys()):
         texts.append(f"not proved yet: {', '.join(unproved)}")
     return "; ".join(filter(None, texts)) or "none for these parts"
 

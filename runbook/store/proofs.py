@@ -11,6 +11,8 @@ import msgspec
 
 from runbook._util.decoding import from_builtins
 
+PROVABLE = frozenset({"database", "znodes"})
+"""The parts that can be proved. Asking the parts themselves would double the time of `backup list`."""
 _NAME = "proof"
 _Time = Annotated[datetime, msgspec.Meta(tz=True)]
 

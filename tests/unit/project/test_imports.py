@@ -35,6 +35,20 @@ def test_status_imports_no_frames_and_no_rules() -> None:
     assert imported(program) & {"pandas", "numpy", "fabric", "IPython", "jinja2"} == set()
 
 
+def test_a_kernel_keeps_its_notebook_and_closes_its_record_without_nbformat() -> None:
+    program = "import runbook.run.chapter, runbook.run.standalone, runbook.records.report, runbook.records.signatures"
+    assert imported(program) & {"nbformat", "jsonschema", "papermill", "requests"} == set()
+
+
+def test_a_command_can_start_its_fork_server_before_the_large_imports() -> None:
+    assert imported("import runbook.cli.rollout, runbook.run.rollout.server") & {"pydantic", "msgspec"} == set()
+
+
+def test_an_operation_imports_no_other() -> None:
+    program = "from runbook import chapters; assert chapters.operation('restore') and not chapters.operation('mine')"
+    assert "runbook" in imported(f"{program}; assert 'runbook.operations.drills' not in sys.modules")
+
+
 @Need("sshd", fleet.SSHD is not None)
 def test_steps_without_changes_import_only_ssh_besides() -> None:
     with fleet.start(1) as hosts:

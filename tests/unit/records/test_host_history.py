@@ -123,6 +123,17 @@ def test_show_list_and_sql_know_the_machine_of_a_drain_and_a_restore(commit: str
     assert json.loads(run("query", query, "--json")) == [{"step": "slave node2 down"}, {"step": "table shop.orders"}]
 
 
+def test_a_list_by_host_reads_no_journal_whose_steps_were_all_ok(commit: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    chapter = Practice.open("site.yml", mode="verify")
+    with chapter.section("1.1", "Work"):
+        StepResult("node2", "file /etc/same", Status.OK).record()
+    chapter.finish()
+    assert [row["mode"] for row in json.loads(run("list", "--host", "node1", "--json"))] == ["apply"]
+    monkeypatch.delattr(record, "history_from")
+    (row,) = json.loads(run("list", "--host", "node2", "--mode", "verify", "--json"))
+    assert (row["record"], row["changed"], row["failed"], row["drift"]) == (chapter.directory.name, 0, 0, 0)
+
+
 def test_a_record_of_an_earlier_format_has_them_too() -> None:
     hosts = [{"name": "node1", "roles": ["mesos_slave"]}, {"name": "node2", "roles": ["mesos_slave"]}]
     history = History(opened={"parameters": {"hosts": hosts, "mysql": {"host": None}}}, format=5)

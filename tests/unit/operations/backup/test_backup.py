@@ -38,7 +38,8 @@ from runbook.hosts.facts import Unknown
 from runbook.operations.backup import arguments, restoring, saving
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.parameters import ParameterFiles
-from runbook.operations.backup.part import Clearance, Difference, RestorablePart, RestorePlan
+from runbook.operations.backup.part import Clearance, Difference, Part, RestorablePart, RestorePlan
+from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.restoring import Restore
 from runbook.operations.backup.saving import BackUp, ProveBackup
 from runbook.operations.backup.selection import BackupSelection
@@ -55,7 +56,7 @@ from runbook.store import Backup, BackupWriter, Identities, Recipients, Store
 from runbook.store.attempts import RestoreAttempt, unfinished_restores
 from runbook.store.blobs import writing
 from runbook.store.ledger import LossLedger
-from runbook.store.proofs import proofs_of, refuted
+from runbook.store.proofs import PROVABLE, proofs_of, refuted
 from runbook.store.readers import is_in_use
 from tests.support.doubles.marathon import parameters
 from tests.support.samples.backups import way_back
@@ -1273,3 +1274,7 @@ def test_a_backup_of_format_1_is_read(tmp_path: Path) -> None:
     assert command("backup", "verify", tmp_path / "store").exit_code == 0
     backup = Store.open(tmp_path / "store").find(parts=["apps", "znodes", "mesos"])
     assert backup.json("apps/apps.json")["apps"]["/web"]["definition"]["instances"] == 2
+
+
+def test_the_store_knows_which_parts_can_be_proved() -> None:
+    assert {kind.name for kind in PARTS if kind.prove is not Part.prove} == PROVABLE
