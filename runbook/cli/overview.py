@@ -26,8 +26,7 @@ TASKS: Mapping[str, Mapping[str, str]] = {
     },
     "Change": {
         "plan": "Show what would change, and what that costs.",
-        "apply": "Make the changes.",
-        "rollout": "The long form of plan, apply and verify.",
+        "apply, rollout": "Make the changes; rollout is the long form.",
         "approve": "Approve a gate as the second person.",
         "open": "Run the chapters step by step, in JupyterLab.",
         "fleet": "Run a command on many sites, in waves.",
