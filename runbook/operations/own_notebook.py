@@ -55,7 +55,7 @@ class Runbook(Readings):
             raise ParameterError(problems)
         attributes = {
             **_identify_notebook(),
-            "parameters": cls.parameters | (namespace.list_declared() - COMMON),
+            "parameters": cls.parameters | (namespace.list_declared().intersection(namespace.read_all()) - COMMON),
             "__module__": "__main__",  # its code is the user's
         }
         kind = cast(type[Self], type(cls.__name__, (cls,), attributes))

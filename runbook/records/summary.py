@@ -38,7 +38,8 @@ class Summary:
     `commands` has a note on each command that the operator has run from a cell. `earlier` has the runs of sections
     that changed something or failed, and that a later run has replaced. `steps` are the results of all runs and of the
     chapter's own rollback, in order. `warnings` name the restarts that it has left open. `is_reviewable`: the
-    record has only this run, so the parameter `plan` can name it.
+    record has only this run, so the parameter `plan` can name it. `conclusion`: the verdict of an operation, and its
+    next commands.
     """
 
     chapter: ChapterHistory
@@ -50,6 +51,7 @@ class Summary:
     steps: Sequence[StepEvent] = ()
     warnings: Sequence[str] = ()
     is_reviewable: bool = False
+    conclusion: Sequence[str] = ()
 
     COLUMNS: ClassVar = ("section", "title", "outcome", "steps", "checks", "seconds")
 
@@ -92,13 +94,15 @@ class Summary:
         return [*coverage.left_out(), *([f"scope: {coverage.selection}"] if self.options or self.read_only else [])]
 
     def remarks(self) -> list[str]:
-        """Return the lines below the table: rollbacks, warnings, failures, `limits`, `commands`, tests, and gates."""
+        """Return the lines below the table: warnings, failures, `limits`, `commands`, tests, gates, `conclusion`."""
         failures = [line for run in self.earlier for line in run.describe_replaced_failures(())]
         commands = [f"⚠ {note}" for note in dict.fromkeys(self.commands)]
         tests = describe_active_checks([*self.earlier, *self.chapter.sections])
         gates = list(map(str, expected_approvals(self.chapter.counted)))
         warnings = [f"⚠ {text}" for text in (*self.rollback.list_lines(), *self.warnings)]
         lines = [*warnings, *failures, *self.limits(), *commands, *tests, *gates]
+        if not self.outcome.is_failure:  # a later section may have disproved it
+            lines += filter(None, self.conclusion)
         has_work = self.outcome is Outcome.WOULD_CHANGE or (gates and not self.outcome.is_failure)
         if self.is_reviewable and self.chapter.mode is Mode.PLAN and has_work:
             lines.append(f"To apply this plan, run the notebook with mode apply and plan {self.directory}")

@@ -72,6 +72,8 @@ class Standalone:
         namespace.rebind(inherited)
         if which:
             print(which)
+        if taken := {name: value for name, value in select_own(inherited).items() if value != arguments.get(name)}:
+            print("from the plan:", ", ".join(f"{name} = {value!r}" for name, value in mask_data(taken).items()))
         return replace(run, approving=replace(run.approving, plan=reviewed))
 
     def _refuse_other_work(self, plan: ReviewedPlan) -> None:

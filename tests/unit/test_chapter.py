@@ -488,8 +488,9 @@ def test_summary_names_what_was_left_out_and_the_gates_of_the_apply() -> None:
         "partial: section 1.2: content",
         "Outage in 1.2, needs approval (kill-task)",
         "  kill it",
+        f"To apply this plan, run the notebook with mode apply and plan {opened.directory}",
     ]
-    assert repr(summary).splitlines()[-4:] == remarks
+    assert repr(summary).splitlines()[-5:] == remarks
     assert all(remark in summary._repr_html_() for remark in remarks)
 
 

@@ -300,7 +300,7 @@ class Approval:
         hint = f"run with --approve {request.name} or --yes, or {add},"
         if self.has_parameters:
             reason = " -r reason TEXT" if self.require_reason else ""
-            hint = f"pass the record of a plan as -p plan RECORD, or run with -p approve {request.name}{reason},"
+            hint = f"pass the record of a new plan as -p plan RECORD, or run with -p approve {request.name}{reason},"
         elif self.require_reason:
             hint = f"run with --approve {request.name} --reason TEXT, or {add}, with a reason,"
         return GateRefused("\n".join(lines), f"{hint} if you accept the consequences")
@@ -316,7 +316,8 @@ class Approval:
         elif self.consent.differs(request):
             yield f"the reviewed plan {self.consent.plan} showed another diff for this change: make a new plan"
         elif self.consent.plan:
-            yield f"the reviewed plan {self.consent.plan} did not show these consequences: make a new plan"
+            tasks = ", or showed them for other tasks" if any("task" in row for row in request.rows) else ""
+            yield f"the reviewed plan {self.consent.plan} did not show these consequences{tasks}: make a new plan"
         for approval in self.approvals:
             if approval.gate == request.name and (why := mismatch(approval, request)):
                 yield f"the approval in the parameters does not count: {why}"

@@ -22,8 +22,10 @@ from runbook.hosts.facts import HostFacts
 from runbook.operations.investigate.readings import LOG_KB, STREAMS, Readings, warn_of_silent
 from runbook.operations.operation import Operation
 from runbook.run.chapter import section
-from runbook.secrets import mask
+from runbook.secrets import located_references, mask, mask_data
+from runbook.services.marathon.definitions import list_set_fields, without_fields
 from runbook.services.marathon.normal_form import app_id
+from runbook.services.marathon.questions import app_if_deployed
 from runbook.services.marathon.task_history import KnownTask
 from runbook.site.arguments import OperationArguments
 from runbook.views import plots
@@ -33,6 +35,8 @@ from runbook.views.tables import Table
 
 ROWS = 20
 """The most tasks in a table. `tasks()` and `usage()` have all."""
+_FREE_TEXT = ("cmd", "args", "env", "labels", "container.docker.parameters", "uris")
+"""Left out of a definition. `fetch` repeats `uris`."""
 
 
 @dataclass(frozen=True, repr=False)
@@ -142,7 +146,18 @@ class Investigate(Readings, Operation):
         disks = self._read_disks(hosts).sort_values("percent", ascending=False, na_position="first")
         return Table(disks.drop(columns=["used_gb", "inodes", "free_inodes"]), f"disks of {plural(len(hosts), 'host')}")
 
-    @section("6", "Findings")
+    @section("6", "Definition")
+    def show_definition(self) -> Table:
+        """Return the app's definition in Marathon, without the fields that may hold a secret in any form."""
+        name = self.arguments.app and app_id(self.arguments.app)
+        app = app_if_deployed(self._begin_reading(), name) if name else None
+        declared_secrets = [str(place[0]) for place, _ in located_references(self.site.apps.get(name[1:], {}))]
+        hidden = [*_FREE_TEXT, *declared_secrets, *(["fetch"] if "uris" in declared_secrets else [])]
+        rows = list_set_fields(mask_data(without_fields(app or {}, hidden)))
+        caption = f"Marathon has no app {name}" if name else "set `app` to see its definition"
+        return Table(pd.DataFrame(rows, columns=["field", "value"]), name if app else caption, literal=("value",))
+
+    @section("7", "Findings")
     def show_findings(self) -> Findings:
         """Return what the known causes find about the app or the host, and what explains that."""
         app, host = self.arguments.app and app_id(self.arguments.app), self.arguments.host

@@ -26,7 +26,7 @@ from runbook.pages.widgets import button, row, set_visible
 from runbook.secrets import MASK, mask_data
 from runbook.services.marathon.apps.capacity import AppPlacement, ClusterCapacity
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import field_values
+from runbook.services.marathon.definitions import list_set_fields
 from runbook.services.marathon.task_history import KnownTask, merge_tasks
 from runbook.services.mesos.model import ClusterState
 from runbook.site import Site
@@ -288,9 +288,8 @@ def _render_title(name: str, state: str) -> str:
 
 def _render_definition(app: Mapping[str, Any]) -> str:
     """Return an app's non-empty fields as HTML. Secrets are masked, and so are all values of its environment."""
-    values = {path: MASK if path.startswith("env.") else value for path, value in field_values(mask_data(app)).items()}
-    shown = {path: value for path, value in values.items() if value not in ("nothing", "null", "[]", "{}", '""')}
-    items = definitions((path, mono(value)) for path, value in sorted(shown.items()))
+    fields = list_set_fields(mask_data(app))
+    items = definitions((path, mono(MASK if path.startswith("env.") else value)) for path, value in fields)
     return Markup('<dl class="bd-definition">{}</dl>').format(items)
 
 

@@ -96,6 +96,8 @@ class SectionMethod:
 def describe_unknown_cell(kind: type, name: str) -> str:
     """Return the message for a notebook that calls `name`, which a chapter of this kind lacks."""
     cells = [cell for cell, member in inspect.getmembers(kind) if hasattr(member, outline.ATTRIBUTE)]
+    if not cells:  # a notebook without a class
+        return f"{kind.__name__} has no attribute {name!r}{HINT}help({kind.__name__}) lists its methods"
     return (
         f"{kind.__name__} has no cell or attribute {name!r}; its cells are {', '.join(cells)}"
         f"{HINT}correct the name, or {RENEW}"

@@ -48,7 +48,10 @@ def notebook_problems(mode: object, active_checks: object, accepted: frozenset[s
         problems.append(Problem(NOTEBOOK, 0, "mode", f"{mode!r} is not a mode", f"use one of {', '.join(Mode)}"))
     problems += _validate_boolean("active_checks", active_checks)
     if not is_interactive():
-        problems += unknown(injected_names(), accepted, NOTEBOOK)
+        held_back = sorted(namespace.list_declared().intersection(OPTIONS) - accepted)
+        problems += unknown(injected_names(), accepted.union(held_back), NOTEBOOK)
+        for name in filter(namespace.read_all().get, held_back):
+            problems.append(Problem(NOTEBOOK, 0, name, "is set, but the run does not get it", _suggest_passing(name)))
         if mode == Mode.APPLY:  # a cell may read in another mode, but must change nothing in a plan
             problems += compare_with_given("mode", mode)
     return problems
@@ -60,7 +63,11 @@ def compare_with_given(name: str, passed: object) -> list[Problem]:
     if given == passed:
         return []
     message = f"the notebook was started with {given!r}, but its cell opens the run with {str(passed)!r}"
-    return [Problem(NOTEBOOK, 0, name, message, f"pass the parameter on: open(…, {name}={name})")]
+    return [Problem(NOTEBOOK, 0, name, message, _suggest_passing(name))]
+
+
+def _suggest_passing(name: str) -> str:
+    return f"pass the parameter on: open(…, {name}={name})"
 
 
 def option_problems(options: Mapping[str, object], mode: object) -> list[Problem]:

@@ -105,6 +105,7 @@ class ChapterRun:
         self._may_leave_files = False
         self._rolled_back: Sequence[StepEvent] = ()
         self._own_commands: list[str] = []
+        self._conclusion: Sequence[str] = ()
         self._remembering = ExitStack()
         self._machines = Machines({host.name: host.roles for host in chapter.site.hosts}, chapter.site.mysql.host)
 
@@ -319,6 +320,8 @@ class ChapterRun:
                 self._inputs.begin_rollback()
         if event.get("own_command"):
             self._own_commands.append(event["text"])
+        if kind == "conclusion":
+            self._conclusion = [event["verdict"], *event["commands"]]
         self._record.append(event)
 
     def _check_lock(self, host: str) -> None:
@@ -365,7 +368,7 @@ class ChapterRun:
             self._roll_back_untried_files()
         not_run = self.itinerary.not_run(self.chapter, self._record.list_completed())
         summary = ending.summarize(self.chapter, self.scope, self.sections.started, not_run, self.sections.undone())
-        summary = replace(summary, commands=self._own_commands)
+        summary = replace(summary, commands=self._own_commands, conclusion=self._conclusion)
         history = summary.chapter
         if history.outcome.is_failure:
             self._roll_back_untried_files()

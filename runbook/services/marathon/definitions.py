@@ -297,6 +297,11 @@ def field_values(app: App) -> dict[str, str]:
     }
 
 
+def list_set_fields(app: App) -> list[tuple[str, str]]:
+    """Return the `field_values` that are not empty, by their paths."""
+    return sorted(item for item in field_values(app).items() if item[1] not in ("nothing", "null", "[]", "{}", '""'))
+
+
 def _flatten_fields(path: str, value: Any) -> Iterator[tuple[str, Any]]:
     """Yield each value in nested objects with its dotted path. Lists, `{}` and secret references stay whole."""
     if isinstance(value, dict) and value and not secrets.is_reference(value):

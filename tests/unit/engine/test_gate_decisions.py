@@ -72,6 +72,12 @@ def test_a_refusal_explains_only_the_approval_that_was_meant_for_it(
     assert [(event["answer"], event["by"]) for event in emitted] == [("refused", "")]
 
 
+def test_a_refusal_after_a_plan_says_that_the_tasks_may_differ() -> None:
+    planned, now = (replace(REQUEST, evidence=pd.DataFrame({"task": [task]})) for task in ("web.1", "web.2"))
+    with pytest.raises(GateRefused, match="or showed them for other tasks: make a new plan"):
+        Approval(consent=Consent(plan="p", consequences=planned.consequences)).require(now)
+
+
 @pytest.mark.parametrize("limit", [PlanLimit("p"), None])
 def test_a_change_beyond_the_plan_asks_for_a_new_plan(limit: PlanLimit | None) -> None:
     with pytest.raises(GateRefused) as refusal:

@@ -108,6 +108,8 @@ def test_revert_skips_scalings_keeps_the_instances_and_names_the_edit(web: OneAp
     assert [entry["value"] for entry in web.recorded("chosen")] == [version(1)]
     line = web.file.read_text().splitlines().index('  "cmd": "serve 2",') + 1
     assert web.recorded("conclusion")[0]["commands"] == [f'{web.file}:{line}: set cmd: "serve 1"']
+    assert "undoes this revert" in (shown := web.operation.finish()._repr_html_())
+    assert f"{web.file}:{line}: set cmd" in shown
 
 
 def test_revert_takes_the_version_of_its_plan(web: OneApp) -> None:

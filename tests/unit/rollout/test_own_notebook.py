@@ -131,6 +131,23 @@ def test_an_operation_without_a_class_has_the_same_plans(shop):
 
 
 @long
+def test_an_apply_shows_the_arguments_that_it_takes_from_its_plan(shop):
+    opening = """\
+from runbook import Operation, OperationArguments
+class Greet(Operation):
+    number, title = "greet", "Greet"
+    class Arguments(OperationArguments):
+        greeting: str
+run = Greet.open(site_file, mode=mode, plan=plan, greeting=greeting)"""
+    path = "notebooks/operations/greet.ipynb"
+    write_notebook(shop, path, opening, steps="")
+    _, plan = papermill(shop, "plan", path, greeting="hi")
+
+    assert papermill(shop, "apply", path, plan=plan)[0] == 0, shop.log.read_text()
+    assert "from the plan: greeting = 'hi'" in (shop.directory / "out.ipynb").read_text()
+
+
+@long
 def test_only_its_own_notebook_applies_the_plan_of_one_with_any_name(shop):
     path = "2027-01-05 incident.ipynb"
     write_notebook(shop, path)
@@ -185,6 +202,12 @@ def test_a_gate_stops_papermill_until_it_is_approved_by_name(shop):
 
 
 @long
+def test_a_cell_need_not_pass_on_an_empty_option(shop):
+    write_notebook(shop, opening=OPENING.replace(", plan=plan, approve=approve", ""))
+    assert papermill(shop, "plan")[0] == 0
+
+
+@long
 def test_yes_reaches_a_notebook_without_approve_all(shop):
     assert (run(shop, *COMMANDS["runbook"]("apply"))[0], read_hosts(shop)) == (1, ("hello", False))
     assert (run(shop, *COMMANDS["runbook"]("apply"), "--yes")[0], read_hosts(shop)) == (0, ("hello", True))
@@ -214,7 +237,7 @@ def test_a_cell_cannot_turn_a_plan_into_an_apply(shop, opening):
         (OPENING, {"approve": "restart-dokcer"}, "approve: there is no gate 'restart-dokcer'"),
         (OPENING, {"approve": "True"}, "expected the names of gates"),
         (OPENING, {"plan": "nothing"}, "no such record"),
-        (OPENING.replace(" plan=plan,", ""), {"plan": "last"}, "plan: the notebook has no such parameter"),
+        (OPENING.replace(" plan=plan,", ""), {"plan": "last"}, "plan: is set, but the run does not get it"),
         (OPENING.replace("(site_file", f'("{SITE}"'), {"site_file": "other.yml"}, "was started with 'other.yml'"),
     ],
 )

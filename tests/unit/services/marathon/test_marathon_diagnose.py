@@ -118,7 +118,7 @@ def test_an_app_that_runs_has_no_findings() -> None:
 @pytest.mark.parametrize(
     ("message", "cause", "hint"),
     [
-        ("Command exited with status 3", "tasks fail", "sandbox"),
+        ("Command exited with status 3", "tasks fail", "stdout and stderr"),
         ("Command terminated with signal Killed", "tasks are killed", "oom-killer"),
         ("Container exited with status 137", "tasks are killed", "oom-killer"),
         (
