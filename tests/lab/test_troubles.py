@@ -1,7 +1,8 @@
 """The table of troubles: each is planted, named on the first screen, and repaired by the command that was printed.
 
 The troubles are in `troubles/`, with their sources. Where a hint leaves something to a person, the trouble declares
-that `Choice`; everything else that repairs the cluster is read from the terminal.
+that `Choice`; everything else that repairs the cluster is read from the terminal. The lab cannot plant a wrong clock,
+a slow disk or a full kernel table.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Whatever people do in `runbook open`, the host's changes, the journal, the header and the kept notebooks agree."""
+"""Whatever people do in `runbook open`, the host's changes, the journal, the header and the kept notebooks agree.
+
+`pytest -m slow -k '[SEED]'` repeats a failure.
+"""
 
 from __future__ import annotations
 
