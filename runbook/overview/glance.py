@@ -88,7 +88,7 @@ def signs(cluster: ExaminedCluster, name: str) -> Iterator[str]:
     requests = list(_list_http_requests(site, name))
     if {"docker", "mesos_slave"} <= set(roles) and (planned := plan_registry_request(site, cluster.host(name))):
         requests.append(planned[1])
-        cluster.host(name).load([planned[1], *map(Disk, written_directories(site, host))])  # one round trip
+        cluster.host(name).load([planned[1], *map(Disk, written_directories(cluster, host))])  # one round trip
     yield from _find_rule_signs(cluster, host)
     yield from _find_process_signs(site, host)
     yield from _find_directory_signs(site, host)

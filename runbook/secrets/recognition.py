@@ -11,6 +11,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator, Mapping
+from functools import lru_cache
 
 from runbook.secrets import literals
 from runbook.secrets.masking import has_secret_syntax
@@ -142,9 +143,14 @@ def telling_parts(name: str, value: object) -> Iterator[str]:
 
 def register_guessed(name: str, value: object) -> None:
     """Mask the secrets in a value in every output of this process. A bare word is left to the rules for its name."""
-    for part in telling_parts(name, value):
+    for part in _list_telling_parts(name, value) if isinstance(value, str) else telling_parts(name, value):
         if len(part) >= SHORTEST and part.isprintable():
             register(part)
+
+
+@lru_cache(maxsize=4096)  # most flags and variables are the same on all hosts, and in each reading
+def _list_telling_parts(name: str, text: str) -> tuple[str, ...]:
+    return tuple(telling_parts(name, text))
 
 
 def _list_named_values(data: Mapping[str, object]) -> list[tuple[str, object]]:

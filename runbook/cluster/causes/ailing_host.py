@@ -44,11 +44,17 @@ class AilingHost(HostFacts):
             read_or_defer(self._fetch_facts, new)
 
     def _fetch_facts(self, facts: Sequence[AnyFact]) -> None:
-        """Fetch and cache facts. An untried program gets a single request first, because each request can hang."""
+        """Fetch and cache facts. An untried program gets a single batch first, because each batch can hang."""
         with self._turn:
-            first = {fact.program: fact for fact in reversed(facts) if fact.program not in self._tried}
-            self._fetch_unless_silent([fact for fact in facts if first.get(fact.program, fact) == fact])
-            self._tried.update(first)
+            first: list[AnyFact] = []
+            tried = set(self._tried)
+            for batch in self._source.lacking(facts):
+                if batch.kind.program in tried:
+                    first += batch.facts
+                elif batch.kind.program not in self._tried:
+                    first += batch.facts[:1] if batch.kind.hangs_by_subject else batch.facts
+                self._tried.add(batch.kind.program)
+            self._fetch_unless_silent(first)
             self._fetch_unless_silent(facts)
 
     def _fetch_unless_silent(self, facts: Sequence[AnyFact]) -> None:

@@ -57,7 +57,9 @@ def _build_piece(key: str, batch: FactBatch) -> Piece:
     awaited = program.partition(" for ")[0]  # of "a daemon for its flags"
     if awaited and paths:
         awaited += f" ({first(paths, 1)})"
-    return Piece(key, script_of(batch), short=True, subject=subject, awaited=awaited)
+    # Only a running chapter has an open cache, so no shell of root stays idle in JupyterLab.
+    shares_shell = cache.is_open and batch.kind is not Probe
+    return Piece(key, script_of(batch), short=True, subject=subject, awaited=awaited, shares_shell=shares_shell)
 
 
 def fetch(

@@ -3,6 +3,9 @@
 A script goes to the standard input of `/bin/sh`. It consists of *pieces* (`shell.py`). The *transcript* of an execution
 has a *frame* for each piece that began: its output and, if it ended, its exit status. *Noise* is output outside frames.
 
+Each script gets a new shell, unless all its pieces have `shares_shell`. Those scripts use one *kept shell*, which saves
+two round trips and the start of a login shell and of sudo.
+
 A *deadline* is a value of `time.monotonic()`. A *watchdog* closes the connection when it passes; a *heartbeat* of the
 script moves it. A host is *silent* if it does not answer at all. That is remembered for the rest of the command
 (`silence.py`), so that nobody waits for it twice.
@@ -38,7 +41,7 @@ from runbook.hosts.ssh.authentication import account_of
 from runbook.hosts.ssh.connection import Gateway, answers_login, connect, is_silence, reason_of
 from runbook.hosts.ssh.heartbeat import BEAT, Watchdog
 from runbook.hosts.ssh.login import Login
-from runbook.hosts.ssh.shell import Piece, Transcript, TranscriptReader, compose, new_marker, quote
+from runbook.hosts.ssh.shell import EXIT, Piece, Transcript, TranscriptReader, compose, new_marker, quote
 from runbook.hosts.ssh.state_directory import Upload, state_path
 from runbook.hosts.ssh.sudo import SUDO, SUDO_REFUSED, sudo_hint
 from runbook.hosts.ssh.uploads import Progress, artifact_size, send
@@ -58,6 +61,8 @@ EOF_GRACE = 2.0
 
 After that the output counts as complete, even if its end has not arrived.
 """
+SLOWEST_SHELL = 5.0
+"""Seconds within which a kept shell must begin a script. A ForceCommand may wait for the end of its input instead."""
 
 # A script whose connection broke, or whose deadline passed, may still run when the next one starts. Scripts that change
 # something therefore wait for each other, with a lock that is released when the process that holds it ends.
@@ -120,6 +125,8 @@ class SshSession:
         self._lock = threading.RLock()
         self._connection: fabric.Connection | None = None
         self._set_aside: list[fabric.Connection] = []  # they have refused a channel, and still carry others
+        self._kept_shell: paramiko.Channel | None = None
+        self._can_keep_shell = True
         self._was_reached = False
         self.logged_in_at = 0.0
         """The `time.monotonic()` at which the last login ended."""
@@ -311,7 +318,10 @@ class SshSession:
                 watchdog.renew()
                 emit_progress("the script makes progress", host=self.name)
 
-            status = self._run_on_channel(watchdog, script, reader, on_beat)
+            if pieces and all(piece.shares_shell for piece in pieces) and self._can_keep_shell and not exclusive:
+                status = self._run_in_kept_shell(watchdog, script.removesuffix(EXIT), reader)
+            else:
+                status = self._run_on_channel(watchdog, script, reader, on_beat)
         transcript = reader.close()
         if not transcript.done or transcript.broken or transcript.lacking(pieces):
             raise self.broken_off(status, transcript)
@@ -400,6 +410,9 @@ class SshSession:
     def _set_connection_aside(self) -> None:
         """Stop using the connection for new channels. Close all that were set aside, and have no open channel."""
         assert self._connection is not None
+        if self._kept_shell is not None:  # it may hold the only session that sshd allows
+            channels.close(self._kept_shell)
+            self._can_keep_shell = False
         self._set_aside.append(self._connection)
         self._connection = None
         for connection in list(self._set_aside):
@@ -421,6 +434,34 @@ class SshSession:
             return _read_to_end(channel, reader, on_beat)
         finally:
             channels.close(channel)
+
+    def _run_in_kept_shell(self, watchdog: Watchdog, script: str, reader: TranscriptReader) -> int:
+        """Do what `_run_on_channel` does, but reuse the last shell, and keep it if the script has reached its end."""
+        kept, self._kept_shell = self._kept_shell, None
+        if kept is not None and (kept.eof_received or kept.exit_status_ready()):
+            kept = None
+        channel = kept or self._open_channel(watchdog)
+        try:
+            if channel is kept:
+                channels.send(channel, script)
+            else:
+                self._send_script(channel, script, watchdog)
+            sent = time.monotonic()
+
+            def is_over() -> bool:
+                is_late = not reader.has_begun and time.monotonic() - sent > SLOWEST_SHELL
+                return reader.done or bool(reader.broken) or is_late
+
+            _read_output(channel, reader, lambda: None, is_over)
+            if reader.done and not reader.broken:
+                self._kept_shell = channel
+                return 0
+            self._can_keep_shell = False
+            channels.end_input(channel)
+            return _read_to_end(channel, reader)
+        finally:
+            if channel is not self._kept_shell:
+                channels.close(channel)
 
     def _send_script(self, channel: paramiko.Channel, script: str, watchdog: Watchdog) -> bool:
         """Start the shell, through sudo if the login needs that, and send the script. Return whether all of it went."""
@@ -657,8 +698,13 @@ def _read_to_end(
     return status & 0xFF
 
 
-def _read_output(channel: paramiko.Channel, reader: TranscriptReader, on_beat: Callable[[], None]) -> None:
-    """Feed both output streams to `reader`, until the program has ended and its output is complete.
+def _read_output(
+    channel: paramiko.Channel,
+    reader: TranscriptReader,
+    on_beat: Callable[[], None],
+    is_over: Callable[[], bool] = lambda: False,
+) -> None:
+    """Feed both output streams to `reader`, until the program has ended and its output is complete, or `is_over`.
 
     Heartbeats are removed from standard error, and reported to `on_beat`. Also returns if the channel is closed.
     """
@@ -684,7 +730,7 @@ def _read_output(channel: paramiko.Channel, reader: TranscriptReader, on_beat: C
             exited = exited or time.monotonic()
             if ended or reader.done or time.monotonic() - exited > EOF_GRACE:
                 return
-        elif channel.closed:
+        elif channel.closed or is_over():
             return
         # After the end of the output only the exit status can follow, and that is no arrival.
         if ended:

@@ -34,7 +34,7 @@ from runbook.hosts.facts.docker import LEAVE_STOPPED
 # write.
 _PRELUDE = """\
 LC_ALL=C; export LC_ALL
-PATH=$PATH:/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin; export PATH
+PATH=${{_login_path:=$PATH}}:/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin; export PATH
 umask 022
 _out=; _newline='
 '
@@ -68,11 +68,8 @@ _out=${{_out:+$_out$_newline}}
 _STOP_ON_FAILURE = """\
 [ $_status -eq 0 ] || {{ _mark "end {key} $_status" done; return 0; }}
 """
-_POSTLUDE = """\
-}
-_main
-exit 0
-"""
+EXIT = "exit 0\n"
+"""The last line of a script. Without it, the shell waits for another one."""
 
 
 def quote(value: object) -> str:
@@ -104,7 +101,8 @@ class Piece:
     The output is sent while the piece runs. Only the standard output of a `short` piece, such as a probe, is sent in
     one packet when the piece ends, with exactly one newline at its end. `setup` is sh text that runs first, in the
     parent shell: the variables that it sets remain for the later pieces. `subject` names the piece in the trace.
-    `awaited` completes "waiting for", which the operator sees if the piece is slow.
+    `awaited` completes "waiting for", which the operator sees if the piece is slow. A piece that `shares_shell`
+    leaves no process behind, so later scripts may use the same shell.
     """
 
     key: str
@@ -114,6 +112,7 @@ class Piece:
     setup: str = ""
     subject: str = field(default="", kw_only=True, compare=False)
     awaited: str = field(default="", kw_only=True, compare=False)
+    shares_shell: bool = field(default=False, kw_only=True, compare=False)
 
 
 @dataclass
@@ -178,7 +177,7 @@ def compose(pieces: Iterable[Piece], marker: str, prologue: str = "") -> str:
         if piece.must_succeed:
             parts.append(_STOP_ON_FAILURE.format(key=piece.key))
         parts.append(f'_mark "end {piece.key} $_status" {following}\n')
-    return "".join([*parts, _POSTLUDE])
+    return "".join([*parts, "}\n_main\n", EXIT])
 
 
 def new_marker() -> str:
@@ -202,12 +201,17 @@ class TranscriptReader:
         self._done: set[str] = set()
         self._pid: int | None = None
         self._shell = ""
-        self._broken = ""
+        self.broken = ""
 
     @property
     def done(self) -> bool:
         """Whether the end of the script arrived on both streams."""
         return len(self._done) == 2
+
+    @property
+    def has_begun(self) -> bool:
+        """Whether a shell has begun the script."""
+        return self._pid is not None
 
     def feed(self, stream: str, text: str) -> None:
         """Parse more text of `stream`, 'out' or 'err'. An incomplete last line is kept for the next call."""
@@ -225,7 +229,7 @@ class TranscriptReader:
             frame.out = self._join_output("out", key)
             frame.err = self._join_output("err", key)
         noise = self._join_output("out", None) + self._join_output("err", None)
-        return Transcript(self._frames, self.done, self._pid, noise, self._shell, self._broken)
+        return Transcript(self._frames, self.done, self._pid, noise, self._shell, self.broken)
 
     def _join_output(self, stream: str, key: str | None) -> str:
         """Return what the piece `key` has printed on a stream; for None, what was printed outside any piece."""
@@ -259,7 +263,7 @@ class TranscriptReader:
             case ["done"] if current is None:
                 self._done.add(stream)
             case _:
-                self._broken = self._broken or f"'{' '.join(words[1:])}' on std{stream}"
+                self.broken = self.broken or f"'{' '.join(words[1:])}' on std{stream}"
                 return
         if self._on_mark and stream == "out" and words[1] in ("begin", "end"):
             self._on_mark(words[1], words[2])

@@ -26,9 +26,8 @@ def measured(cluster: ExaminedCluster) -> dict[str, Any]:
 
 def _measure_host(cluster: ExaminedCluster, host: HostFacts) -> dict[str, Any] | None:
     """Return a host's boot id, disk usage, log sizes and error fingerprints; None if the host cannot be read."""
-    site = cluster.site
     try:
-        boot, disks, logs = host.need(BOOT_ID).text.strip(), used_disks(site, host), log_sizes(site, host)
+        boot, disks, logs = host.need(BOOT_ID).text.strip(), used_disks(cluster, host), log_sizes(cluster, host)
     except RunbookError:  # the findings have the reason
         return None
     used = {item.name: {disk.space.mount: disk.usage(item)[0] for disk in disks} for item in (SPACE, INODES)}

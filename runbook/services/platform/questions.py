@@ -20,9 +20,9 @@ def host_disks(cluster: Cluster, *names: str) -> dict[str, dict[str, UsedDisk | 
 
     def read(host: HostFacts) -> dict[str, UsedDisk | Unknown]:
         mounts = [mount for mount in read_mounts(host) if not _NO_DISK.match(mount)]
-        disks: dict[str, UsedDisk | Unknown] = {disk.space.mount: disk for disk in used_disks(cluster.site, host)}
+        disks: dict[str, UsedDisk | Unknown] = {disk.space.mount: disk for disk in used_disks(cluster, host)}
         host.load(map(Disk, mounts))  # the volume of an app that is not running is among these
-        for path in (*mounts, *written_directories(cluster.site, host)):
+        for path in (*mounts, *written_directories(cluster, host)):
             answer = host[Disk(path)]
             if isinstance(answer, Unknown):
                 disks[path] = answer

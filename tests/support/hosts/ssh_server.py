@@ -172,6 +172,7 @@ class SshServer:
         self.certified: CertifiedKey | None = None
         self.connections = 0
         self.commands: list[str] = []
+        self.scripts = 0  # a kept shell is one command, and runs many
         self.offered: list[paramiko.PKey] = []
         self.users: list[str] = []
         self.password: str | None = None
@@ -324,7 +325,7 @@ class SshServer:
             assert child.stderr is not None
             progress = _Progress()
             relays = [
-                threading.Thread(target=_feed, args=(channel, child.stdin), daemon=True),
+                threading.Thread(target=self._feed, args=(channel, child.stdin), daemon=True),
                 threading.Thread(target=self._relay, args=(child.stdout, channel, ended, progress), daemon=True),
                 threading.Thread(target=_copy, args=(child.stderr, channel.sendall_stderr, progress), daemon=True),
             ]
@@ -346,6 +347,15 @@ class SshServer:
                 channel.close()
             for relay in relays:
                 relay.join()
+
+    def _feed(self, channel: paramiko.Channel, target: IO[bytes]) -> None:
+        with target:
+            while data := channel.recv(1 << 16):
+                self.scripts += data.count(b"\n_main() {\n")
+                try:
+                    target.write(data)
+                except BrokenPipeError:
+                    return
 
     def _relay(
         self, source: IO[bytes], channel: paramiko.Channel, ended: Callable[[], None], progress: _Progress
@@ -409,15 +419,6 @@ def _copy(source: IO[bytes], send: Callable[[bytes], None], progress: _Progress)
             except (EOFError, OSError):
                 if marks >= progress.marks:
                     return
-
-
-def _feed(channel: paramiko.Channel, target: IO[bytes]) -> None:
-    with target:
-        while data := channel.recv(1 << 16):
-            try:
-                target.write(data)
-            except BrokenPipeError:
-                return
 
 
 def _forward(channel: paramiko.Channel, sock: socket.socket) -> None:

@@ -11,6 +11,7 @@ from runbook.cluster.causes.rule import Rule
 from runbook.cluster.cluster import Question
 from runbook.hosts.facts import HostFacts, Unknown
 from runbook.services.common.rules.guarded import refused_apply, refused_start
+from runbook.services.platform.rules.directories import written_directories
 from runbook.services.zookeeper.questions import divergence
 from runbook.site import Site
 from runbook.views.findings import Finding
@@ -38,7 +39,7 @@ class ModelCluster(ExaminedCluster):
         self.given.setdefault(refused_start, None)  # the guards of the chapters allow each start
         self.given.setdefault(refused_apply, None)
         self.given.setdefault(divergence, "")
-        self.derived = set(derived)
+        self.derived = {written_directories, *derived}
 
     def host(self, name: str) -> HostFacts:
         model = self.models[name]

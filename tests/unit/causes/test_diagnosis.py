@@ -17,6 +17,7 @@ from runbook.engine.hosts import Hosts
 from runbook.errors import HostUnreachable, ServiceError
 from runbook.hosts.facts import HostFacts, Unknown
 from runbook.hosts.facts.containers import AllContainers, RunningContainers
+from runbook.hosts.facts.disks import Disk
 from runbook.hosts.facts.fact import Fetched
 from runbook.hosts.facts.host import FactBatch
 from runbook.hosts.facts.system import ProgramPath, ReaderId
@@ -81,7 +82,7 @@ def needing(*facts: object, area: Area = Area.HOST, title: str = "facts") -> Rul
 
 def test_the_reads_of_all_rules_travel_together(search: Search, executions: list) -> None:
     search(*(needing(ReaderId(), ProgramPath(f"a{n}"), ProgramPath(f"b{n}")) for n in range(20)))
-    assert sum(name == "node1" for name, _ in executions) == 4  # one for each link, and the first contact with sh
+    assert sum(name == "node1" for name, _ in executions) == 3  # one for each link
 
 
 def test_what_hangs_is_awaited_once_and_briefly(search: Search, executions: list) -> None:
@@ -93,6 +94,16 @@ def test_what_hangs_is_awaited_once_and_briefly(search: Search, executions: list
     assert sum(name == "node3" for name, _ in executions) == 1
     assert [finding.subject for finding in result.roots] == ["node3", "node1", "node2"]
     assert not result.has_cause
+
+
+def test_the_first_contact_with_a_program_takes_a_whole_batch(search: Search, executions: list) -> None:
+    search(needing(ProgramPath("a")), needing(ProgramPath("b")))
+    assert sum(name == "node1" for name, _ in executions) == 1
+
+
+def test_a_program_that_can_hang_at_each_subject_is_first_asked_for_one(search: Search, executions: list) -> None:
+    search(needing(Disk("/")), needing(Disk("/var")))
+    assert [batch.facts for name, batches in executions if name == "node1" for batch in batches] == [(Disk("/"),)]
 
 
 def test_a_question_is_asked_once_even_if_it_fails(search: Search) -> None:

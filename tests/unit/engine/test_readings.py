@@ -87,7 +87,7 @@ def change(fleet: Fleet, name: str, text: str = "new") -> None:
 def test_sections_fetch_a_fact_once(begin: Begin, fleet: Fleet, mode: str) -> None:
     reader = begin(mode)
     assert (reader.read("2"), reader.read("3")) == ("old", "old")
-    assert len(fleet["node1"].commands) == 1
+    assert fleet["node1"].scripts == 1
     assert reader.step() is Status.OK
 
 
@@ -95,7 +95,15 @@ def test_sections_fetch_a_fact_once(begin: Begin, fleet: Fleet, mode: str) -> No
 def test_sections_share_one_execution_for_what_is_expected(begin: Begin, fleet: Fleet, mode: str) -> None:
     reader = begin(mode, kind=Expecting)
     assert (reader.read("2"), reader.read("3", "later"), reader.step()) == ("old", "", Status.OK)
-    assert len(fleet["node1"].commands) == 1
+    assert fleet["node1"].scripts == 1
+
+
+def test_facts_share_a_shell_only_while_they_are_cached(begin: Begin, fleet: Fleet) -> None:
+    reader = begin()
+    reader.read("2", "other")
+    assert (fleet["node1"].scripts, len(fleet["node1"].commands)) == (2, 1)
+    reader.read("2", "other")  # a repeated section closes the cache
+    assert (fleet["node1"].scripts, len(fleet["node1"].commands)) == (3, 2)
 
 
 def test_a_script_and_a_probe_always_run(begin: Begin) -> None:
@@ -124,7 +132,7 @@ def test_drift_is_found_in_a_reading(begin: Begin, fleet: Fleet) -> None:
     reader = begin(kind=Expecting, fact="edited")
     change(fleet, "fact", "old")
     assert reader.step() is Status.WOULD_CHANGE
-    assert len(fleet["node1"].commands) == 1
+    assert fleet["node1"].scripts == 1
 
 
 def test_the_record_has_the_time_of_the_reading(begin: Begin, fleet: Fleet) -> None:
@@ -144,7 +152,7 @@ def test_an_apply_active_checks_and_jupyterlab_keep_nothing(
     begin: Begin, fleet: Fleet, options: Any, kind: type[Reader]
 ) -> None:
     assert begin(kind=kind, **options).read("2") == "new"
-    assert len(fleet["node1"].commands) == 2
+    assert fleet["node1"].scripts == 2
 
 
 @pytest.mark.parametrize("batch", [True, False])

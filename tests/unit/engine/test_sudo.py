@@ -106,6 +106,16 @@ def test_sudo_that_requires_a_terminal_gets_one(fleet: Fleet, requiretty: SshSer
     assert not any(os.environ["BECOME"] in command for command in requiretty.commands)
 
 
+@WITH_AND_WITHOUT
+def test_a_kept_shell_needs_sudo_once(fleet: Fleet, requiretty: SshServer, ssh: dict[str, str]) -> None:
+    if ssh != PASSWORD:
+        (requiretty.home / "nopasswd").touch()
+    pieces = [Piece("0", 'echo "$SUDOED"', shares_shell=True)]
+    with fleet.session(**ssh) as session:
+        assert [session.execute(pieces, soon()).frames["0"].out for _ in range(2)] == ["yes\n"] * 2
+    assert (len(requiretty.commands), failures(requiretty)) == (1, [])
+
+
 def test_the_lock_of_the_cluster_holds_through_a_terminal(fleet: Fleet, requiretty: SshServer) -> None:
     with fleet.session(**PASSWORD) as first, fleet.session(**PASSWORD) as second:
         ann, bob = HostLock(first, Holder.here("ann")), HostLock(second, Holder.here("bob"))

@@ -37,7 +37,6 @@ from runbook.operations.cluster_check import backups
 from runbook.run.progress import channel
 from runbook.services.common import zookeeper_session
 from runbook.services.platform.rules import disks
-from runbook.site import Site
 from runbook.store import Store, proofs
 from runbook.store.proofs import ProofResult
 from tests.support.models.given_facts import files_shown
@@ -214,8 +213,8 @@ class SimulatedSite:
             return self._judge(run, rule, place)
         return self._compute_once((rule, place), lambda: self._judge(run, rule, place))
 
-    def _find_directories_once(self, site: Site, host: HostFacts) -> object:
-        return self._compute_once(host.name, lambda: self._find_directories(site, host))
+    def _find_directories_once(self, cluster: object, host: HostFacts) -> object:
+        return self._compute_once(host.name, lambda: self._find_directories(cluster, host))
 
     def _compute_once(self, question: object, compute: Callable[[], object]) -> object:
         """Save time with what depends only on the recording."""

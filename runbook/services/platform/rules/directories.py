@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
+from runbook.cluster.cluster import Cluster, question
 from runbook.errors import StepFailed
 from runbook.hosts.facts import Found, HostFacts
 from runbook.hosts.facts.containers import InspectedContainer, RunningContainers
@@ -46,9 +47,10 @@ LOGS = Content("logs", "compress or remove rotated logs")
 SYSTEM = Content("the system", "remove only files that you know")
 
 
-def written_directories(site: Site, host: HostFacts) -> dict[str, Content]:
+@question
+def written_directories(cluster: Cluster, host: HostFacts) -> dict[str, Content]:
     """Return the content of each directory in use, by path. Unreadable settings are taken from the parameters."""
-    site = site.on(host.name)
+    site = cluster.site.on(host.name)
     roles = site.host(host.name).roles
     paths = dict.fromkeys(("/", "/tmp", "/run"), SYSTEM) | {SYSTEM_LOGS: LOGS, site.syslog.log_dir: LOGS}
     if "docker" in roles:

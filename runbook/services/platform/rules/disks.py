@@ -10,6 +10,7 @@ from pathlib import PurePosixPath
 from runbook._util.wording import first, size
 from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule
 from runbook.cluster.causes.thresholds import share_of
+from runbook.cluster.cluster import Cluster
 from runbook.hosts.facts import Found, HostFacts, Unknown
 from runbook.hosts.facts.disks import Disk, DiskSpace, QuickUsage, read_mounts, unescape_mount
 from runbook.hosts.facts.files import text_of
@@ -23,7 +24,6 @@ from runbook.services.platform.rules.directories import (
     written_directories,
 )
 from runbook.services.platform.rules.large_files import with_large_files
-from runbook.site import Site
 from runbook.views.findings import Finding, Severity
 from runbook.views.headroom import Gauge
 
@@ -135,9 +135,9 @@ class UsedDisk:
         return self.space.inodes - self.space.free_inodes, self.space.free_inodes
 
 
-def used_disks(site: Site, host: HostFacts) -> list[UsedDisk]:
+def used_disks(cluster: Cluster, host: HostFacts) -> list[UsedDisk]:
     """Return the file systems of the directories in use, as far as they are known."""
-    directories = written_directories(site, host)
+    directories = written_directories(cluster, host)
     host.load(map(Disk, directories))
     disks: dict[str, UsedDisk] = {}
     for path, content in directories.items():
@@ -152,7 +152,7 @@ def used_disks(site: Site, host: HostFacts) -> list[UsedDisk]:
 @host_rule(Area.HOST, "disks that answer", HANGS)
 def known_disks(cluster: ExaminedCluster, host: HostFacts) -> list[Finding]:
     """Find a disk that hangs, as on a dead NFS server. Raises FactUnknown if another disk cannot be read."""
-    directories = written_directories(cluster.site, host)
+    directories = written_directories(cluster, host)
     host.load(map(Disk, directories))
     for path, content in directories.items():
         answer = host[Disk(path)]
@@ -166,7 +166,7 @@ def known_disks(cluster: ExaminedCluster, host: HostFacts) -> list[Finding]:
 def room(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding | Gauge]:
     """Find file systems that are full, beyond the threshold, or will be full soon."""
     host.need(Disk("/"))
-    for disk in used_disks(cluster.site, host):
+    for disk in used_disks(cluster, host):
         for resource in (SPACE, INODES):
             if any(disk.usage(resource)):  # some file systems count no inodes
                 yield from _judge_usage(cluster, host.name, disk, resource)
@@ -206,7 +206,7 @@ def _judge_usage(cluster: ExaminedCluster, host: str, disk: UsedDisk, resource: 
 def writable(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find file systems in use that are mounted read-only. Source: proc(5)."""
     options = read_mounts(host)
-    for disk in used_disks(cluster.site, host):
+    for disk in used_disks(cluster, host):
         if "ro" in options.get(disk.space.mount, ()):
             evidence = f"{disk.space.mount} has the option ro; it holds {disk.contents[0].name}"
             yield READ_ONLY.finding(host.name, evidence, mount=disk.space.mount)
@@ -215,7 +215,7 @@ def writable(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
 @host_rule(Area.HOST, "missing mounts", NOT_MOUNTED)
 def mounted(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find file systems of /etc/fstab that are not mounted, although they should hold a directory in use."""
-    directories = written_directories(cluster.site, host)
+    directories = written_directories(cluster, host)
     for mount in _list_boot_mounts(host):
         held = [
             content
@@ -240,7 +240,7 @@ def _list_boot_mounts(host: HostFacts) -> Iterator[PurePosixPath]:
 @host_rule(Area.HOST, "data in memory", IN_MEMORY, foresees=True)
 def durable(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find the data of ZooKeeper or of the registry on a file system without a disk."""
-    directories = written_directories(cluster.site, host)
+    directories = written_directories(cluster, host)
     kept = {path: content for path, content in directories.items() if content in (ZOOKEEPER, REGISTRY)}
     host.load(map(Disk, kept))
     for path, content in kept.items():
@@ -250,9 +250,9 @@ def durable(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
             yield IN_MEMORY.finding(host.name, evidence, directory=path, mount=space.mount)
 
 
-def log_sizes(site: Site, host: HostFacts) -> dict[str, int]:
+def log_sizes(cluster: Cluster, host: HostFacts) -> dict[str, int]:
     """Return the kB in each log directory, except those below /var/log and those that take too long to measure."""
-    directories = written_directories(site, host)
+    directories = written_directories(cluster, host)
     paths = [path for path in directories if directories[path] is LOGS or re.fullmatch(".*/logs?(/.*)?", path)]
     usages = [QuickUsage(path) for path in paths if not path.startswith(f"{SYSTEM_LOGS}/")]
     host.load(usages)
@@ -263,7 +263,7 @@ def log_sizes(site: Site, host: HostFacts) -> dict[str, int]:
 def log_growth(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding | Gauge]:
     """Find directories of logs that have grown fast since the last check."""
     limit = cluster.limits.log_gb_per_day
-    for directory, kilobytes in log_sizes(cluster.site, host).items():
+    for directory, kilobytes in log_sizes(cluster, host).items():
         growth = cluster.baseline.growth(host.name, "logs", directory, kilobytes, cluster.time)
         if growth is None:
             continue
