@@ -69,7 +69,8 @@ class Cluster:
         key = (question, arguments, *options.items())
         with self._turn:
             if key not in self._answers:
-                self._answers[key] = self._new_answer(partial(question.ask, self, *arguments, **options))
+                call = partial(question.ask, self, *arguments, **options)
+                self._answers[key] = self._new_answer(call, is_derived=question.is_derived)
             answer: KeptAnswer[T] = self._answers[key]
         return answer.get()
 
@@ -79,7 +80,7 @@ class Cluster:
         `is_hidden`: its port refused the connection, but other daemons report that it may serve.
         """
 
-    def _new_answer(self, call: Callable[[], T]) -> KeptAnswer[T]:
+    def _new_answer(self, call: Callable[[], T], *, is_derived: bool) -> KeptAnswer[T]:
         return KeptAnswer(call)
 
 
@@ -95,9 +96,10 @@ def reading_over(hosts: Hosts) -> Afresh:
 class Question(Generic[P, T]):
     """A function `ask(cluster, …)` that asks a service. A reading calls it once for the same arguments."""
 
-    def __init__(self, ask: Callable[Concatenate[Any, P], T]) -> None:
+    def __init__(self, ask: Callable[Concatenate[Any, P], T], *, is_derived: bool = False) -> None:
         update_wrapper(self, ask)
         self.ask = ask
+        self.is_derived = is_derived
 
     def __call__(self, cluster: Cluster, /, *arguments: P.args, **options: P.kwargs) -> T:
         return cluster.answer(self, *arguments, **options)
@@ -106,6 +108,11 @@ class Question(Generic[P, T]):
 def question(ask: Callable[Concatenate[Any, P], T]) -> Question[P, T]:
     """Declare a `Question`. If its result can hold errors, it reports each daemon with `Cluster.note`."""
     return Question(ask)
+
+
+def derived_question(ask: Callable[Concatenate[Any, P], T]) -> Question[P, T]:
+    """Declare a `Question` that only evaluates facts. In a diagnosis, its reads travel with those of the rules."""
+    return Question(ask, is_derived=True)
 
 
 def client_question(

@@ -67,19 +67,22 @@ class ExaminedCluster(Cluster):
     def note(self, role: Role, host: str, answer: object, *, is_hidden: bool = False) -> None:
         note(AREA[role], host, answer, Obstacle.HIDDEN_PORT if is_hidden else None)
 
-    def _new_answer(self, call: Callable[[], T]) -> KeptAnswer[T]:
-        return _NotedAnswer(call)
+    def _new_answer(self, call: Callable[[], T], *, is_derived: bool) -> KeptAnswer[T]:
+        return _NotedAnswer(call, is_derived)
 
 
 class _NotedAnswer(KeptAnswer[T]):
     """An answer that rules wait for together (`deferring`), and that adds its requests to those of each (`gaps`)."""
 
-    def __init__(self, call: Callable[[], T]) -> None:
+    def __init__(self, call: Callable[[], T], is_derived: bool) -> None:
         super().__init__(partial(self._call_noting, call))
         self._contacts = Contacts()
+        self._is_derived = is_derived
 
     def get(self) -> T:
-        if not self._is_known:
+        if self._is_derived:
+            self._call_once()  # `NotReadYet` passes, and leaves it unanswered
+        elif not self._is_known:
             read_or_defer(self._read, ())
         current_contacts().add(self._contacts)
         return super().get()

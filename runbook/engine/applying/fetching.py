@@ -31,14 +31,16 @@ MAX_RECONNECTS = 2
 def host_facts(session: SshSession, mode: Mode) -> HostFacts:
     """Return a new reading of a host, which fetches facts over `session` when they are asked for.
 
-    Its facts may come from the cache; in mode `apply` only inside `cache.consulted`.
+    Its facts may come from the cache; in mode `apply` only inside `cache.consulted`. There, a fresh reading
+    also gets new shells, because a change may have altered what a login finds.
     """
     cached = None
     if cache.is_open:
         login = session.login
         reader = (session.name, login.address, login.port, login.user, login.become)
         cached = cache.of(reader, for_apply=mode is Mode.APPLY)
-    return HostFacts(partial(fetch, session), session.name, cached)
+    shares_shell = cache.is_open or mode is not Mode.APPLY
+    return HostFacts(partial(fetch, session, shares_shell=shares_shell), session.name, cached)
 
 
 def script_of(batch: FactBatch) -> str:
@@ -49,7 +51,7 @@ def script_of(batch: FactBatch) -> str:
     return f"exec timeout -k 2 {batch.seconds:g} sh -c {quote(batch.kind.script)} sh {arguments}\n"
 
 
-def _build_piece(key: str, batch: FactBatch) -> Piece:
+def _build_piece(key: str, batch: FactBatch, shares_shell: bool) -> Piece:
     """Return the piece that runs the script of a batch. Its subject names the fact and up to two paths."""
     paths = [argument for argument in batch.arguments if argument.startswith("/")]
     subject = f"read {batch.kind.__name__} {first(paths, 2)}".rstrip()
@@ -57,19 +59,18 @@ def _build_piece(key: str, batch: FactBatch) -> Piece:
     awaited = program.partition(" for ")[0]  # of "a daemon for its flags"
     if awaited and paths:
         awaited += f" ({first(paths, 1)})"
-    # Only a running chapter has an open cache, so no shell of root stays idle in JupyterLab.
-    shares_shell = cache.is_open and batch.kind is not Probe
+    shares_shell &= batch.kind is not Probe  # it may leave a process behind
     return Piece(key, script_of(batch), short=True, subject=subject, awaited=awaited, shares_shell=shares_shell)
 
 
 def fetch(
-    session: SshSession, batches: Sequence[FactBatch], reconnects: int = MAX_RECONNECTS
+    session: SshSession, batches: Sequence[FactBatch], reconnects: int = MAX_RECONNECTS, *, shares_shell: bool = False
 ) -> dict[FactBatch, Fetched | Unknown]:
     """Run the scripts of batches in one execution, and return the output of each.
 
     After a lost connection, all run again, up to `reconnects` times. Raises nothing: a missing result is `Unknown`.
     """
-    pieces = [_build_piece(str(number), batch) for number, batch in enumerate(batches)]
+    pieces = [_build_piece(str(number), batch, shares_shell) for number, batch in enumerate(batches)]
     try:
         if batches and batches[0].patience:  # a timeout of its own for the login
             session.connect(patience=batches[0].patience)
@@ -129,7 +130,7 @@ class PendingFacts:
     @property
     def pieces(self) -> list[Piece]:
         """The scripts to run."""
-        return [_build_piece(key, batch) for key, batch in self._batches.items()]
+        return [_build_piece(key, batch, cache.is_open) for key, batch in self._batches.items()]
 
     def take(self, frames: Mapping[str, Frame]) -> HostFacts:
         """Add the output of the `pieces`, which must all have ended, to the reading, and return that.

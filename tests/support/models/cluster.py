@@ -11,7 +11,6 @@ from runbook.cluster.causes.rule import Rule
 from runbook.cluster.cluster import Question
 from runbook.hosts.facts import HostFacts, Unknown
 from runbook.services.common.rules.guarded import refused_apply, refused_start
-from runbook.services.platform.rules.directories import written_directories
 from runbook.services.zookeeper.questions import divergence
 from runbook.site import Site
 from runbook.views.findings import Finding
@@ -39,7 +38,7 @@ class ModelCluster(ExaminedCluster):
         self.given.setdefault(refused_start, None)  # the guards of the chapters allow each start
         self.given.setdefault(refused_apply, None)
         self.given.setdefault(divergence, "")
-        self.derived = {written_directories, *derived}
+        self.derived = set(derived)
 
     def host(self, name: str) -> HostFacts:
         model = self.models[name]
@@ -48,7 +47,7 @@ class ModelCluster(ExaminedCluster):
         return model if isinstance(model, HostFacts) else replace(model, name=name).facts()
 
     def answer(self, question: Question[..., Any], *arguments: Any, **options: Any) -> Any:
-        if question in self.derived:
+        if question.is_derived or question in self.derived:
             return question.ask(self, *arguments, **options)
         assert question in self.given, f"the test has no answer to {question.ask.__name__}"
         if isinstance(self.given[question], Exception):

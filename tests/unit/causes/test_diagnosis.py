@@ -12,7 +12,7 @@ from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, clus
 from runbook.cluster.causes.diagnosis import WORKERS_EXAMINED, Diagnosis, check_everything, find_causes
 from runbook.cluster.causes.roots import PlacedFinding, with_consequences
 from runbook.cluster.causes.rule import CannotTell, Rule
-from runbook.cluster.cluster import question
+from runbook.cluster.cluster import derived_question, question
 from runbook.engine.hosts import Hosts
 from runbook.errors import HostUnreachable, ServiceError
 from runbook.hosts.facts import HostFacts, Unknown
@@ -104,6 +104,22 @@ def test_the_first_contact_with_a_program_takes_a_whole_batch(search: Search, ex
 def test_a_program_that_can_hang_at_each_subject_is_first_asked_for_one(search: Search, executions: list) -> None:
     search(needing(Disk("/")), needing(Disk("/var")))
     assert [batch.facts for name, batches in executions if name == "node1" for batch in batches] == [(Disk("/"),)]
+
+
+def test_a_derived_question_reads_with_the_rules_and_is_evaluated_once(search: Search, executions: list) -> None:
+    evaluated = []
+
+    @derived_question
+    def reader(_: ExaminedCluster, host: HostFacts) -> list[Finding]:
+        host.load([ReaderId(), RunningContainers()])
+        evaluated.append((host.name, type(host[RunningContainers()])))
+        return []
+
+    rules = [host_rule(Area.HOST, title)(reader) for title in "ab"]
+    result = search(*rules, needing(ProgramPath("c")))
+    assert sum(name == "node1" for name, _ in executions) == 1
+    assert evaluated == [(name, Unknown) for name in ("node1", "node2", "node3")]
+    assert not {"a", "b"} & set(result.ruled_out.get(Area.HOST, ()))
 
 
 def test_a_question_is_asked_once_even_if_it_fails(search: Search) -> None:

@@ -98,12 +98,12 @@ def test_sections_share_one_execution_for_what_is_expected(begin: Begin, fleet: 
     assert fleet["node1"].scripts == 1
 
 
-def test_facts_share_a_shell_only_while_they_are_cached(begin: Begin, fleet: Fleet) -> None:
-    reader = begin()
-    reader.read("2", "other")
-    assert (fleet["node1"].scripts, len(fleet["node1"].commands)) == (2, 1)
-    reader.read("2", "other")  # a repeated section closes the cache
-    assert (fleet["node1"].scripts, len(fleet["node1"].commands)) == (3, 2)
+@pytest.mark.parametrize(("mode", "batch", "shells"), [("verify", True, 1), ("plan", False, 1), ("apply", True, 2)])
+def test_facts_share_a_shell_unless_an_apply_reads_afresh(
+    begin: Begin, fleet: Fleet, mode: str, batch: bool, shells: int
+) -> None:
+    begin(mode, batch=batch).read("2", "other")
+    assert (fleet["node1"].scripts, len(fleet["node1"].commands)) == (2, shells)
 
 
 def test_a_script_and_a_probe_always_run(begin: Begin) -> None:

@@ -360,9 +360,11 @@ def _find_unit_files(host: HostFacts, unit: str) -> tuple[list[str], list[str]]:
     """Return the file of a unit, if it has one, and its drop-ins in the order in which they take effect."""
     *local, packaged = _list_unit_paths(unit)
     loaded = (host.value(Unit(unit)) or NO_UNIT).fragment
-    candidates = host.existing(map(FileText, filter(None, [*local, loaded, packaged])))
-    drop_ins = {}
+    files = [FileText(path) for path in (*local, loaded, packaged) if path]
     beside = [FileTree(f"{loaded}.d")] if loaded.startswith("/lib/") else []  # Debian without a merged /usr
+    host.load([*files, *beside])
+    candidates = host.existing(files)
+    drop_ins = {}
     for directory in reversed([*_list_drop_in_directories(unit), *beside]):
         for file in host.value(directory) or ():
             if fnmatchcase(file.name, "[!.]*.conf") and file.path == f"{directory.path}/{file.name}":

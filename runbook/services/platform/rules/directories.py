@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
-from runbook.cluster.cluster import Cluster, question
+from runbook.cluster.cluster import Cluster, derived_question
 from runbook.errors import StepFailed
 from runbook.hosts.facts import Found, HostFacts
 from runbook.hosts.facts.containers import InspectedContainer, RunningContainers
@@ -14,7 +14,7 @@ from runbook.hosts.facts.docker import DockerInfo
 from runbook.hosts.facts.files import text_of
 from runbook.services.common.daemon.containers import is_system_path
 from runbook.services.common.precautions import FREE_DOCKER_SPACE
-from runbook.services.mesos.flags import MASTER, SLAVE, directories
+from runbook.services.mesos.flags import MASTER, SLAVE, directories, flag_source
 from runbook.services.mysql.steps import data_host
 from runbook.services.zookeeper.config import ZooCfg, zoo_cfg_path
 from runbook.site import Site
@@ -45,13 +45,15 @@ REGISTRY = Content("the registry's images", "delete images only with `runbook co
 MOUNTED = Content("data of a container", "keep the files of containers, such as MySQL's, which are data")
 LOGS = Content("logs", "compress or remove rotated logs")
 SYSTEM = Content("the system", "remove only files that you know")
+_MESOS = {"mesos_master": (MASTER, REPLICA), "mesos_slave": (SLAVE, SANDBOXES)}
 
 
-@question
 def written_directories(cluster: Cluster, host: HostFacts) -> dict[str, Content]:
     """Return the content of each directory in use, by path. Unreadable settings are taken from the parameters."""
     site = cluster.site.on(host.name)
     roles = site.host(host.name).roles
+    daemons = [_MESOS[role] for role in _MESOS if role in roles]
+    host.load(fact for program, _ in daemons for fact in flag_source(program, site).needed_facts)  # in one script
     paths = dict.fromkeys(("/", "/tmp", "/run"), SYSTEM) | {SYSTEM_LOGS: LOGS, site.syslog.log_dir: LOGS}
     if "docker" in roles:
         paths |= dict.fromkeys(_read_or_default(lambda: _list_container_mounts(host), []), MOUNTED)
@@ -65,10 +67,8 @@ def written_directories(cluster: Cluster, host: HostFacts) -> dict[str, Content]
         paths |= dict.fromkeys(
             _read_or_default(lambda: _read_zookeeper_directories(site, host), [site.zookeeper.data_dir]), ZOOKEEPER
         )
-    if "mesos_master" in roles:
-        paths |= _read_mesos_directories(site, host, MASTER, REPLICA)
-    if "mesos_slave" in roles:
-        paths |= _read_mesos_directories(site, host, SLAVE, SANDBOXES)
+    for program, content in daemons:
+        paths |= _read_mesos_directories(cluster, host, program, content)
     return paths
 
 
@@ -105,7 +105,8 @@ def _read_zookeeper_directories(site: Site, host: HostFacts) -> list[str]:
     return [values[name] for name in ("dataDir", "dataLogDir") if values.get(name, "").startswith("/")]
 
 
-def _read_mesos_directories(site: Site, host: HostFacts, program: str, content: Content) -> dict[str, Content]:
-    used = directories(site, program, "work_dir", "log_dir")
+@derived_question  # several rules need them, and the flags are slow to parse
+def _read_mesos_directories(cluster: Cluster, host: HostFacts, program: str, content: Content) -> dict[str, Content]:
+    used = directories(cluster.site.on(host.name), program, "work_dir", "log_dir")
     work_dir, log_dir = _read_or_default(lambda: used.on(host), list(used.expected.values()))
     return {log_dir or "/": LOGS, work_dir or "/": content}
