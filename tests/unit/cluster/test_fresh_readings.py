@@ -138,10 +138,15 @@ def _is_partial(node: ast.AST) -> bool:
     return isinstance(node, ast.Call) and ast.unparse(node.func) == "partial"
 
 
+ONLY_SHOWING = ("operations/investigate/chapter.py", "operations/investigate/readings.py", "pages/board/chapter.py")
+"""These pass one reading to several questions for a table or a log. They have no guard, check or wait."""
+
+
 def test_only_questions_keep_a_reading() -> None:
     modules = [
         path for path in PACKAGE.rglob("*.py") if path.stem != "questions" and path.parent != PACKAGE / "cluster"
     ]
+    modules = [path for path in modules if path.relative_to(PACKAGE).as_posix() not in ONLY_SHOWING]
     sources = {path: text for path in modules if "Cluster(" in (text := path.read_text()) or "afresh" in text}
     assert len(sources) > 30
     assert [f"{path}:{line}" for path, source in sources.items() for line in kept_readings(source)] == []

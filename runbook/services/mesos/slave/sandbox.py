@@ -39,15 +39,16 @@ class TaskOutput:
 
 
 def read_output(
-    site: Site, host: HostFacts, task: str, stream: str, most: int, executor: str = ""
+    site: Site, host: HostFacts, task: str, stream: str, most: int, executor: str = "", slave_id: str = ""
 ) -> TaskOutput | None:
     """Return the last `most` bytes of `stdout` or `stderr` of a task's last run; None if its sandbox is gone.
 
-    `executor`: its id, if it is not that of the task. Raises StepFailed.
+    `executor`: its id, if it is not that of the task. `slave_id` shortens the search. Raises StepFailed.
     """
     (work_dir,) = directories(site, SLAVE, "work_dir").on(host)
+    slave = f"{glob.escape(work_dir)}/slaves/{glob.escape(slave_id) or '*'}"
     # In a container, the link `runs/latest` has a path of that container.
-    run = f"{glob.escape(work_dir)}/slaves/*/frameworks/*/executors/{glob.escape(executor or task)}/runs/*"
+    run = f"{slave}/frameworks/*/executors/{glob.escape(executor or task)}/runs/*"
     of_pod = matching_files(host, f"{run}/tasks/{glob.escape(task)}/{stream}") if executor else []
     files = [file for file in of_pod or matching_files(host, f"{run}/{stream}") if file.kind == "file"]
     if not files:

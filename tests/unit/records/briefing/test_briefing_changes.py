@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from runbook._util.paths import upwards
 from runbook.engine.diff import before_after, unified_diff
 from runbook.engine.undo.prediction import unknown_until
 from tests.support.recorded.briefings import text_of
@@ -14,7 +15,8 @@ def briefing(*events, mode="plan", outcome="would change", hosts=3, verbose=Fals
     """The briefing on a run whose section 2.1 has these events, without the last two lines."""
     members = [{"name": f"node{n}", "address": f"10.0.{n // 256}.{n % 256}"} for n in range(1, hosts + 1)]
     opened = {"event": "record_opened", "record": "R", "site": "s", "mode": mode, "parameters": {"hosts": members}}
-    opened |= {"operator": "ann", "commit": None, "dirty": None, "format": 5, "options": {"yes": False, **options}}
+    opened |= {"operator": "ann", "commit": None, "dirty": None, "format": 5}
+    opened["options"] = {"yes": False, "notebooks": str(upwards("notebooks")), **options}
     sections = [*section("2.1", "Install", outcome, *events), *section("2.2", "Start", outcome, *later)]
     entries = [opened, *chapter("2", "Masters", mode, outcome, *sections), {"event": "record_closed"}]
     lines = text_of([{"time": "", **entry} for entry in entries], verbose=verbose).splitlines()[:-2]
