@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import closing
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,7 @@ from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
 from runbook.errors import HostUnreachable, ParameterError, Problem, RunbookError
 from runbook.hosts.facts.as_found import AsFound
+from runbook.hosts.facts.cache import cache
 from runbook.hosts.facts.system import SupportLevel
 from runbook.operations.adopt import as_found, summary, writing
 from runbook.operations.adopt.apps import omitted_pods
@@ -146,7 +148,8 @@ def _compare_with_hosts(draft: Draft, site: Site, readings: Mapping[str, AsFound
     for names, services in titles.items():
         hint = "`verify` cannot compare these services there; the comment at the top of the parameter file says why"
         yield Finding(names, NOT_COMPARED, ", ".join(services), hint, Severity.UNKNOWN)
-    with Hosts.of(site, mode=Mode.VERIFY) as hosts:
+    cache.open()  # the sections read many facts alike, and nothing is changed
+    with closing(cache), Hosts.of(site, mode=Mode.VERIFY) as hosts:
         answering = replace(hosts, as_found=readings).only(*draft.having())
         yield from differences(site, answering, skipped)
         answering.managed().examine(has_loopback_as_found)  # no step reads this, but chapter 0 does

@@ -23,6 +23,7 @@ from runbook.engine.step import FactStep
 from runbook.errors import ParameterError, Problem
 from runbook.run.notebooks import ELSEWHERE, Notebook
 from runbook.run.rollout import own_code
+from runbook.run.workspace.layout import FILES
 from runbook.site import Site
 from runbook.site.errors import did_you_mean
 
@@ -55,11 +56,20 @@ def validate_files(site_files: Sequence[Path], directory: Path) -> ValidatedFile
         problems.add(Problem(directory, 0, "", "no notebooks were found", ELSEWHERE))
     numbered: dict[tuple[Path, str], Path] = {}
     for path in paths:
-        problems.update(_find_notebook_problems(path))
+        if not _is_shipped_copy(path, FILES / "notebooks" / path.relative_to(directory)):
+            problems.update(_find_notebook_problems(path))
         number = Notebook(path).number
         if path.match("[0-9][0-9]_*") and (other := numbered.setdefault((path.parent, number), path)) != path:
             problems.add(Problem(path, 0, "", f"{other.name} has the number {number} too", "rename one of them"))
     return ValidatedFiles(sites, paths, sorted(problems))
+
+
+def _is_shipped_copy(path: Path, shipped: Path) -> bool:
+    """Return whether a notebook is an unchanged copy of the package's. Validating those would import all chapters."""
+    try:
+        return not path.samefile(shipped) and path.read_bytes() == shipped.read_bytes()  # a checkout has the originals
+    except OSError:
+        return False
 
 
 def _find_notebook_problems(path: Path) -> list[Problem]:

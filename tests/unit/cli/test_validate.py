@@ -11,7 +11,7 @@ import nbformat
 import pytest
 from click.testing import CliRunner
 
-from runbook import own
+from runbook import chapters, own
 from runbook.cli import main
 from tests.support.paths import CHECKOUT
 
@@ -149,3 +149,12 @@ def test_a_script_can_give_no_input_to_every_mode(command: str) -> None:
     assert "there is no chapter 99" in run(
         2, command, f"{CHECKOUT}/parameters/production.yml", "--no-input", "--chapters", "99"
     )
+
+
+def test_only_an_unchanged_copy_of_a_shipped_notebook_is_taken_as_valid(monkeypatch: pytest.MonkeyPatch) -> None:
+    copy, shipped = Path("notebooks/01_zookeeper.ipynb"), (CHECKOUT / "notebooks/01_zookeeper.ipynb").read_text()
+    copy.write_text(shipped.replace("import ZooKeeper", "import Zookeeper"))
+    assert "runbook.chapters has no Zookeeper" in run(2)
+    copy.write_text(shipped)
+    monkeypatch.delitem(chapters.MODULES, "ZooKeeper")  # it is not imported
+    assert "2 notebooks" in run(0)
