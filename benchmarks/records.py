@@ -17,6 +17,7 @@ import tempfile
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
+from itertools import cycle
 from pathlib import Path
 
 import click
@@ -71,19 +72,21 @@ def _events(chapter: str) -> Iterator[Entry]:
     yield {"event": "chapter_finished", "section": None, "outcome": "ok", "seconds": 4.56, "not_run": []}
 
 
-def multiply(original: Path, outputs: Path, count: int) -> None:
-    """Fill `outputs` with a chain of `count` intact records like `original`, and write their index.
+def multiply(originals: Sequence[Path], outputs: Path, count: int) -> None:
+    """Fill `outputs` with a chain of `count` intact records like the `originals` in turn, and write their index.
 
     Notebooks and reports are hard links, to save disk space: they are still read once for each record.
     """
-    first, *rest = journal.read(original / journal.NAME)
-    shared = {*files.names(original)} - {journal.NAME, RECORD, SEAL, *statement.STATEMENTS}
-    hashes = {name: files.digest(original / name) for name in shared}
+    read = {}
+    for original in set(originals):
+        shared = {*files.names(original)} - {journal.NAME, RECORD, SEAL, *statement.STATEMENTS}
+        read[original] = journal.read(original / journal.NAME), {name: files.digest(original / name) for name in shared}
     previous = None
-    for number in range(count):
+    for number, original in zip(range(count), cycle(originals)):
+        (first, *rest), hashes = read[original]
         began = datetime(2020, 1, 1, tzinfo=UTC) + timedelta(hours=number)
         directory = outputs / f"{began:%Y%m%dT%H%M%SZ}-{first['site']}-{number:06x}"
-        for name in shared:
+        for name in hashes:
             (directory / name).parent.mkdir(parents=True, exist_ok=True)
             os.link(original / name, directory / name)
         entries = [first | {"record": directory.name}, *rest]
@@ -190,7 +193,7 @@ def main(count: int, like: Path | None, rounds: int, save: bool) -> None:
         original = shutil.copytree(like, place / "original") if like else made_up(place / "original")
         sizes = [(original / name).stat().st_size for name in files.names(original)]
         lines = len(journal.read(original / journal.NAME))
-        multiply(original, place / "outputs", count)
+        multiply([original], place / "outputs", count)
         record_nothing(place / "empty")  # imports modules and compiles templates, which is not to be timed
         measured = [measure(place, count, len(sizes)) for _ in range(rounds)]
     size = f"{len(sizes)} files, {sum(sizes) / 1e6:.1f} MB and {lines} journal lines"

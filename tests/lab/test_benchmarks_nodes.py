@@ -48,6 +48,16 @@ def test_status(
     assert "a host hangs" in capsys.readouterr().out
 
 
+@pytest.mark.timeout(1200)
+def test_entries(operate: Operate, site_file: Path) -> None:
+    """In a process of its own, which changes its directory. It fails if any row does."""
+    command = [sys.executable, "-m", "benchmarks.entries", "--scale", "0.01", "--no-save"]
+    environment = os.environ | {"RUNBOOK_LAB_SITE": str(site_file), "COLUMNS": "200"}
+    done = subprocess.run(command, cwd=CHECKOUT, env=environment, capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+    assert "`cell zookeeper.show_state()`" in done.stdout
+
+
 def test_a_node_is_reached_through_the_delaying_proxy(lab: Lab) -> None:
     address = lab.nodes[0].address
 
