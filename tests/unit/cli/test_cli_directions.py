@@ -87,9 +87,10 @@ def test_a_small_file_with_too_many_values_is_refused() -> None:
 
 
 @pytest.mark.parametrize(("start", "value"), [("[", "1,"), ("", "- 1\n"), ("", "-\n"), ("", "a: 1\n")])
-def test_a_yaml_file_with_too_many_values_is_refused(start: str, value: str) -> None:
-    with pytest.raises(ParameterError, match="more than 500,000 values"):
-        Site.parse(start + value * (limits.MOST_YAML_VALUES + 1), Path("x.yml"))
+def test_a_yaml_file_with_too_many_values_is_refused(start: str, value: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("runbook.site.yaml_parser.MOST_YAML_VALUES", 5_000)
+    with pytest.raises(ParameterError, match="more than 5,000 values"):
+        Site.parse(start + value * 5_001, Path("x.yml"))
 
 
 @pytest.mark.parametrize("character", "\x1b\u202e\u2028\u2067")
