@@ -41,7 +41,8 @@ class _TracedProcess:
 class HostWork:
     """The work of one host.
 
-    executions: the scripts that it ran. processes: all forks below its sshd, also subshells and those of the shims.
+    executions: the shells that its sshd started; a kept one runs many scripts.
+    processes: all forks below its sshd, also subshells and those of the shims.
     programs: the processes that started a program, by the name of their last one.
     """
 

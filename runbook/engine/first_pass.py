@@ -4,7 +4,7 @@ A section first runs on the cache, while its events are held back. If it reaches
 about to act or to fail after it has used a kept fact, it is interrupted, its events are dropped, and it runs again
 without the cache. So the steps that it declares come from fresh facts too, not only their plans.
 
-Without the cache, an apply that changes nothing on three hosts needs 1056 SSH executions instead of 384, and takes at
+Without the cache, an apply that changes nothing on three hosts needs 1056 scripts instead of 384, and takes at
 least 40% longer. A cache that lasts for one section saves almost none of them.
 """
 

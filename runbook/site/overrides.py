@@ -67,6 +67,8 @@ class OverridableSite(SiteParameters):
 
     def values_in_use(self, name: str) -> list[Any]:
         """Return the distinct values of a parameter on the hosts that use it, or else that of the site."""
+        if not self._overriding:  # steps ask for each host, so a search of all hosts would take quadratic time
+            return [self.value(name)]
         values = (self.on(host).value(name) for host in self.hosts if uses(host, name))
         return list(dict.fromkeys(values)) or [self.value(name)]
 

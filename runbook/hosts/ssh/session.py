@@ -44,6 +44,7 @@ from runbook.hosts.ssh.login import Login
 from runbook.hosts.ssh.shell import EXIT, Piece, Transcript, TranscriptReader, compose, new_marker, quote
 from runbook.hosts.ssh.state_directory import Upload, state_path
 from runbook.hosts.ssh.sudo import SUDO, SUDO_REFUSED, sudo_hint
+from runbook.hosts.ssh.transport import Transport
 from runbook.hosts.ssh.uploads import Progress, artifact_size, send
 from runbook.secrets import mask
 
@@ -242,9 +243,9 @@ class SshSession:
         return self._connection is not None and self._connection.is_connected
 
     @property
-    def _transport(self) -> paramiko.Transport:
+    def _transport(self) -> Transport:
         assert self._connection is not None
-        transport: paramiko.Transport = self._connection.transport
+        transport: Transport = self._connection.transport
         return transport
 
     @property
@@ -255,6 +256,7 @@ class SshSession:
     def close(self) -> None:
         """Close the connection, if it is open, and those that were set aside."""
         with self._lock:
+            self._kept_shell = None
             while self._set_aside:
                 self._set_aside.pop().close()
             if self._connection is not None:
@@ -400,6 +402,7 @@ class SshSession:
     def _drop_connections_without_transfer(self) -> None:
         """Close the connections, but set aside those that carry a transfer: they have their own time limit."""
         connections = [*self._set_aside, *filter(None, [self._connection])]
+        self._kept_shell = None  # it ends with its connection
         self._connection, self._set_aside = None, []
         for connection in connections:
             if connection.is_connected and connection.transport.carries_transfer:
@@ -438,7 +441,9 @@ class SshSession:
     def _run_in_kept_shell(self, watchdog: Watchdog, script: str, reader: TranscriptReader) -> int:
         """Do what `_run_on_channel` does, but reuse the last shell, and keep it if the script has reached its end."""
         kept, self._kept_shell = self._kept_shell, None
-        if kept is not None and (kept.eof_received or kept.exit_status_ready()):
+        # In an outage, a script would wait for the watchdog, which ends transfers too. A new channel fails sooner.
+        if kept is not None and (kept.eof_received or kept.exit_status_ready() or self._transport.carries_transfer):
+            channels.close(kept)
             kept = None
         channel = kept or self._open_channel(watchdog)
         try:
@@ -732,8 +737,8 @@ def _read_output(
                 return
         elif channel.closed or is_over():
             return
-        # After the end of the output only the exit status can follow, and that is no arrival.
-        if ended:
+        # After the end of the output or of the script only the exit status can follow, and that is no arrival.
+        if ended or reader.done:
             channel.status_event.wait(1.0)
         else:
             arrival.take(1.0)

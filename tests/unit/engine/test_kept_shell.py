@@ -67,6 +67,13 @@ def test_a_host_that_allows_one_session_costs_one_more_login(server: SshServer, 
     assert server.connections == 2
 
 
+def test_a_script_beside_a_transfer_first_opens_a_channel(session: SshSession) -> None:
+    kept = read(session, "echo $$").out
+    with session.start("", soon()) as transfer:
+        transfer.get_transport().protect_transfer(transfer)
+        assert read(session, "echo $$").out != kept
+
+
 def test_a_forced_command_may_wait_for_the_whole_script(
     server: SshServer, session: SshSession, monkeypatch: pytest.MonkeyPatch
 ) -> None:

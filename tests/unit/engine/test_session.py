@@ -7,6 +7,7 @@ import threading
 import pytest
 
 from runbook.errors import HostTimeout, HostUnreachable
+from runbook.hosts.ssh.channels import Arrival
 from runbook.hosts.ssh.session import ConnectionLost, DeadlinePassed, ShellBroken, SshSession
 from runbook.hosts.ssh.shell import Frame, Piece
 from tests.support.hosts.loopback import Fleet, ask, connect_late, deadline_at, soon, within
@@ -53,6 +54,16 @@ def test_bytes_that_are_not_utf8_are_shown_by_their_codes(session: SshSession) -
 def test_a_daemon_that_keeps_the_output_open_is_not_awaited(session: SshSession) -> None:
     with within(10):
         assert ask(session, "sleep 15 & echo started").out == "started\n"
+
+
+def test_a_late_exit_status_needs_no_further_output(
+    server: SshServer, session: SshSession, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    take = Arrival.take
+    monkeypatch.setattr(Arrival, "take", lambda arrival, timeout: take(arrival, 60))
+    server.faults.login_shell = "sh -s; sleep 0.2"
+    ask(session, "sleep 60 &")
+    assert not session.has_lost_connection  # as it would have at its deadline
 
 
 def test_threads_take_turns(server: SshServer, session: SshSession) -> None:
