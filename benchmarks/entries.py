@@ -57,7 +57,7 @@ COMMANDS = {
     ],
     "libyaml, hosts": ["validate {hosts}"],
     "libyaml, apps": [
-        "validate {apps_site}",
+        "validate {apps.parent}/site.yml",
         "export kubernetes {apps} --to {new}",
         "export compose {apps} --to {new}",
     ],

@@ -31,8 +31,8 @@ class Inputs:
     scale: float
     cleanup: ExitStack
 
-    def __getitem__(self, name: str) -> str:
-        return str(getattr(self, name))
+    def __getitem__(self, name: str) -> object:
+        return getattr(self, name)
 
     def count(self, name: str) -> int:
         """Return the size of an input."""
@@ -66,23 +66,17 @@ class Inputs:
 
     @cached_property
     def apps(self) -> Path:
-        """A file with many apps."""
+        """A file with many apps. `site.yml` beside it names it."""
         path = self.new.with_name("apps.yml")
         path.write_text(yaml.safe_dump([site_load.app(number) for number in range(self.count("apps"))]))
-        return path
-
-    @cached_property
-    def apps_site(self) -> Path:
-        """A parameter file that names `apps`."""
-        path = self.apps.with_name("site.yml")
-        path.write_text(f"{site_load.parameters(site_load.MASTERS)}app_files: [apps.yml]\n")
+        path.with_name("site.yml").write_text(f"{site_load.parameters(site_load.MASTERS)}app_files: [apps.yml]\n")
         return path
 
     @cached_property
     def backups(self) -> Path:
         """A store with a backup of the lab for each night. They share their files."""
         root = self.new
-        measure.execute("backup", ["runbook", "backup", self["site"], "--directory", str(root), "--unencrypted"], {})
+        measure.execute("backup", ["runbook", "backup", str(self.site), "--directory", str(root), "--unencrypted"], {})
         store = Store.open(root)
         original = store.find().manifest
         for night in range(self.count("backups") - 1, 0, -1):
@@ -119,7 +113,7 @@ class Inputs:
         """The record of a fleet run on the lab."""
         outputs = self.new
         measure.execute(
-            "fleet", ["runbook", "fleet", "verify", self["site"], "--chapters=1", f"--outputs={outputs}"], {}
+            "fleet", ["runbook", "fleet", "verify", str(self.site), "--chapters=1", f"--outputs={outputs}"], {}
         )
         return min(outputs.glob("fleet/2*"))
 

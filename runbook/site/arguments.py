@@ -41,7 +41,11 @@ ArgumentsT = TypeVar("ArgumentsT", bound=Parameters)
 class OperationArguments(Parameters):
     """Base class of the `Arguments` of an operation. The string below a field is its description."""
 
-    model_config = ConfigDict(use_attribute_docstrings=True, validate_default=True, defer_build=True)
+    model_config = ConfigDict(validate_default=True, defer_build=True)
+
+
+# Only for subclasses: the search for a class's source inspects all modules, which would delay every chapter.
+OperationArguments.model_config["use_attribute_docstrings"] = True
 
 
 @dataclass(frozen=True)
