@@ -193,6 +193,10 @@ def test_the_hint_for_an_empty_log_in_data_log_dir(open_chapter: Open, variant: 
     finding, stopped = chapter.show_diagnosis()
     chapter.close()
     assert (DATA in finding.way_out, stopped.id) == (False, "daemon.stopped")
-    ask(node, finding.command.partition(" && ")[0])
-    assert "changed" in converge(open_chapter, file)
+    repair, _, start = finding.command.partition(" && ")
+    ask(node, repair)
+    with pytest.raises(ApplyFailed, match="without its snapshots or its latest transactions"):
+        converge(open_chapter, file)  # an apply cannot tell this from a mistyped dataLogDir
+    ask(node, start)
+    converge(open_chapter, file)
     assert zookeeper_ensemble(Cluster(Site.load(file))).complete().holds
