@@ -3,7 +3,9 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := help
 
-PYTHON ?= python3
+OLDEST := 3.15
+# Debian's and Ubuntu's own `python3` is older.
+PYTHON ?= $(if $(shell command -v python$(OLDEST)),python$(OLDEST),python3)
 VENV := .venv
 BIN := $(VENV)/bin
 override LAB_SITE := $(or $(RUNBOOK_LAB_SITE),parameters/lab.yml)
@@ -20,7 +22,6 @@ PYTEST_FLAGS ?=
 ifndef SEED
 SEED := $(shell echo $$RANDOM)
 endif
-OLDEST := 3.11.0
 
 # Chromium without its user interface needs a third less processor time. Ubuntu has no package of it.
 CHROMIUM = $$(apt-cache show chromium-headless-shell >/dev/null 2>&1 && echo chromium-headless-shell || echo chromium)
@@ -65,13 +66,12 @@ help: ## show this list
 environment: $(VENV)/.ready ## the Python environment in .venv, exactly as in requirements.lock
 
 $(VENV)/.ready: requirements.lock pyproject.toml rehearsal/pyproject.toml
-	$(call need,$(PYTHON):python3)
-	@$(PYTHON) -c 'import sys; sys.exit(not (3, 11) <= sys.version_info[:2] <= (3, 14))' || { \
-		echo "runbook needs Python 3.11 to 3.14, and $(PYTHON) is $$($(PYTHON) -V 2>&1): name another with PYTHON=" >&2; exit 1; }
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 15))' || { \
+		echo "runbook needs Python $(OLDEST) or later, and $(PYTHON) is $$($(PYTHON) -V 2>&1): name another with PYTHON=" >&2; exit 1; }
 	@$(PYTHON) -c 'import ensurepip' 2>/dev/null || { \
 		if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then apt-get -qq update; \
-			DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends python3-venv >/dev/null; \
-		else echo "Python's venv module is missing: install python3-venv and run make again" >&2; exit 1; fi; }
+			DEBIAN_FRONTEND=noninteractive apt-get -qq install -y --no-install-recommends python$(OLDEST)-venv >/dev/null; \
+		else echo "Python's venv module is missing: install python$(OLDEST)-venv and run make again" >&2; exit 1; fi; }
 	@echo "making the Python environment in $(VENV) (up to a few minutes the first time)"
 	@rm -rf $(VENV)
 	@$(PYTHON) -m venv $(VENV)
@@ -232,7 +232,7 @@ test-all: SEED = 1
 test-all: new-nodes environment ## all tests and the soak (hours), continuing where it stopped; recreates the lab's nodes
 	@$(CLEAN) $(BIN)/python -m tests.stages --before down $(foreach stage,$(STAGES),"$(strip $(call target-of,$(stage)) $($(stage)-options))")
 
-# One lock for every supported Python and system: markers choose where a release wants a newer Python.
+# One lock for every system: markers choose where they differ.
 .PHONY: lock
 lock: environment ## write requirements.lock from pyproject.toml, and check that its pins can be installed
 	$(BIN)/uv pip compile -q --universal --fork-strategy fewest --python-version $(OLDEST) --upgrade --generate-hashes --strip-extras --no-header \
@@ -240,7 +240,6 @@ lock: environment ## write requirements.lock from pyproject.toml, and check that
 	$(PYTEST) -m lock tests/unit/project/test_environment.py
 
 .venv-bench/.ready: benchmarks/requirements.txt
-	$(call need,$(PYTHON):python3)
 	@$(PYTHON) -m venv .venv-bench
 	@.venv-bench/bin/python -m pip install -q -r $<
 	@touch $@

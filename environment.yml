@@ -3,7 +3,7 @@ name: runbook
 channels:
   - conda-forge
 dependencies:
-  - python >=3.11,<3.15
+  - python >=3.15
   - pip
   - pip:
       - -e .[test,build,docs,query,fleet]

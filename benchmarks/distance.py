@@ -7,7 +7,6 @@ The measured tool runs in a network namespace of its own. There the addresses of
 from __future__ import annotations
 
 import asyncio
-import ctypes
 import os
 import re
 import socket
@@ -16,26 +15,20 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AsyncExitStack
 from functools import partial
-from typing import TypeVar
 
 from benchmarks import wan
 from benchmarks.fleet import BenchmarkError
 from rehearsal import Lab
 
-T = TypeVar("T")
 
-CLONE_NEWNET = 0x40000000
-"""The flag of unshare(2). Python has `os.unshare` from 3.12 on."""
-
-
-def from_afar(lab: Lab, rtt: float, work: Callable[[], T]) -> T:
+def from_afar[T](lab: Lab, rtt: float, work: Callable[[], T]) -> T:
     """Return the result of `work`, whose processes reach the nodes with round trips of `rtt` seconds."""
     listening = {node.address: lab.exec(node, ["ss", "-ltnH"]).stdout for node in lab.nodes}
     ports = {address: set(map(int, re.findall(r":(\d+)\s", table))) for address, table in listening.items()}
     return asyncio.run(_proxied(ports, rtt, work))
 
 
-async def _proxied(ports: Mapping[str, set[int]], rtt: float, work: Callable[[], T]) -> T:
+async def _proxied[T](ports: Mapping[str, set[int]], rtt: float, work: Callable[[], T]) -> T:
     loop = asyncio.get_running_loop()
     async with AsyncExitStack() as stack:
         thread = stack.enter_context(ThreadPoolExecutor(1))
@@ -49,8 +42,10 @@ async def _proxied(ports: Mapping[str, set[int]], rtt: float, work: Callable[[],
 
 def _isolate(ports: Mapping[str, set[int]]) -> list[socket.socket]:
     """Move the calling thread to a new network with these addresses, and return a listener for each of their ports."""
-    if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET):
-        raise BenchmarkError(f"could not create a network namespace ({os.strerror(ctypes.get_errno())}): run as root")
+    try:
+        os.unshare(os.CLONE_NEWNET)
+    except OSError as error:
+        raise BenchmarkError(f"could not create a network namespace ({error.strerror}): run as root") from error
     subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
     for address in ports:
         subprocess.run(["ip", "address", "add", address, "dev", "lo"], check=True)

@@ -6,10 +6,7 @@ import threading
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
-from typing import Any, TypeVar
-
-T = TypeVar("T")
-R = TypeVar("R")
+from typing import Any
 
 WORKERS = 32
 """Default number of concurrent calls. More gains nothing for 300 hosts with 20 ms of latency."""
@@ -20,7 +17,7 @@ INHERITED: list[ContextVar[Any]] = []
 """The context variables whose values `run_concurrently` passes on to its threads."""
 
 
-def run_concurrently(
+def run_concurrently[T, R](
     function: Callable[[T], R], items: Iterable[T], *, workers: int | None = None, name: str = ""
 ) -> list[R]:
     """Call `function(item)` for each item, at most `workers` at the same time. Return the results in order.
@@ -45,7 +42,7 @@ def run_concurrently(
         pool.shutdown(cancel_futures=True)
 
 
-def poll(
+def poll[T](
     ask: Callable[[], T],
     *,
     until: Callable[[T], object] = bool,

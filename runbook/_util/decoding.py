@@ -10,14 +10,11 @@ Source: `DataclassInfo_Convert` and `StructInfo_Convert` in msgspec's _core.c; t
 from __future__ import annotations
 
 import threading
-from typing import TypeVar
-
-T = TypeVar("T")
 
 _decoding = threading.RLock()
 
 
-def from_json(data: bytes | str, kind: type[T]) -> T:
+def from_json[T](data: bytes | str, kind: type[T]) -> T:
     """Return a JSON text as an object of `kind`. Raises msgspec.DecodeError, which includes ValidationError."""
     import msgspec  # a command that decodes nothing starts faster without it
 
@@ -25,7 +22,7 @@ def from_json(data: bytes | str, kind: type[T]) -> T:
         return msgspec.json.decode(data, type=kind)
 
 
-def from_builtins(data: object, kind: type[T]) -> T:
+def from_builtins[T](data: object, kind: type[T]) -> T:
     """Return dicts, lists and scalars as an object of `kind`. Raises msgspec.ValidationError."""
     import msgspec
 

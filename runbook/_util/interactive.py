@@ -41,6 +41,6 @@ def operator() -> str:
     """Return the user who runs this process, as `user@machine`."""
     try:
         user = getpass.getuser()
-    except (KeyError, OSError):  # users of containers may have no name
+    except KeyError, OSError:  # users of containers may have no name
         user = str(os.getuid())
     return f"{user}@{socket.gethostname()}"

@@ -16,9 +16,6 @@ from functools import lru_cache, wraps
 from importlib.machinery import all_suffixes
 from io import BufferedReader
 from pathlib import Path
-from typing import TypeVar
-
-T = TypeVar("T")
 
 RECORD_VARIABLE = "RUNBOOK_RECORD"
 """Environment variable that passes the directory of a rollout's record to its Jupyter kernels."""
@@ -52,7 +49,7 @@ def read_regular(path: str | Path, most: int) -> bytes:
     return content
 
 
-def cached_until_modified(read: Callable[[Path], T]) -> Callable[[Path], T]:
+def cached_until_modified[T](read: Callable[[Path], T]) -> Callable[[Path], T]:
     """Cache what `read(path)` returns until the path names another file, or its size or modification time changes.
 
     Many hosts need the same key, known_hosts file or artifact at once: the first thread reads it, the others wait.

@@ -14,16 +14,12 @@ import threading
 from collections.abc import Callable, Hashable
 from contextlib import AbstractContextManager, ExitStack
 from functools import partial, update_wrapper, wraps
-from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, Generic, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, Self
 
 from runbook.site import Role, Site
 
 if TYPE_CHECKING:
     from runbook.engine.hosts import Hosts
-
-C = TypeVar("C")
-T = TypeVar("T")
-P = ParamSpec("P")
 
 
 class Cluster:
@@ -64,7 +60,7 @@ class Cluster:
         """Return a plain reading of `site` on the same connections, without any answer of this one."""
         return Cluster(site, self.hosts)
 
-    def answer(self, question: Question[..., T], *arguments: Hashable, **options: Any) -> T:
+    def answer[T](self, question: Question[..., T], *arguments: Hashable, **options: Any) -> T:
         """Return the answer to a question, or raise its error. It is asked once, and then kept."""
         key = (question, arguments, *options.items())
         with self._turn:
@@ -80,7 +76,7 @@ class Cluster:
         `is_hidden`: its port refused the connection, but other daemons report that it may serve.
         """
 
-    def _new_answer(self, call: Callable[[], T], *, is_derived: bool) -> KeptAnswer[T]:
+    def _new_answer[T](self, call: Callable[[], T], *, is_derived: bool) -> KeptAnswer[T]:
         return KeptAnswer(call)
 
 
@@ -93,7 +89,7 @@ def reading_over(hosts: Hosts) -> Afresh:
     return partial(Cluster, hosts=hosts)
 
 
-class Question(Generic[P, T]):
+class Question[**P, T]:
     """A function `ask(cluster, …)` that asks a service. A reading calls it once for the same arguments."""
 
     def __init__(self, ask: Callable[Concatenate[Any, P], T], *, is_derived: bool = False) -> None:
@@ -105,17 +101,17 @@ class Question(Generic[P, T]):
         return cluster.answer(self, *arguments, **options)
 
 
-def question(ask: Callable[Concatenate[Any, P], T]) -> Question[P, T]:
+def question[**P, T](ask: Callable[Concatenate[Any, P], T]) -> Question[P, T]:
     """Declare a `Question`. If its result can hold errors, it reports each daemon with `Cluster.note`."""
     return Question(ask)
 
 
-def derived_question(ask: Callable[Concatenate[Any, P], T]) -> Question[P, T]:
+def derived_question[**P, T](ask: Callable[Concatenate[Any, P], T]) -> Question[P, T]:
     """Declare a `Question` that only evaluates facts. In a diagnosis, its reads travel with those of the rules."""
     return Question(ask, is_derived=True)
 
 
-def client_question(
+def client_question[C, **P, T](
     connect: Callable[[Cluster], AbstractContextManager[C]], method: Callable[Concatenate[C, P], T]
 ) -> Question[P, T]:
     """Declare the `Question` that one method of a client answers."""
@@ -129,7 +125,7 @@ def client_question(
     return Question(ask)
 
 
-class KeptAnswer(Generic[T]):
+class KeptAnswer[T]:
     """The result or the error of a call that several threads may need."""
 
     def __init__(self, call: Callable[[], T]) -> None:

@@ -22,6 +22,8 @@ from functools import partial
 from itertools import compress
 from typing import TYPE_CHECKING, Any
 
+lazy import pandas as pd
+
 from runbook._util.concurrency import poll, run_concurrently
 from runbook.engine.first_pass import require_fresh_facts
 from runbook.engine.modes import DOES_NOT_APPLY, Mode, Verdict
@@ -41,7 +43,6 @@ from runbook.hosts.facts.cache import cache
 from runbook.hosts.ssh.silence import are_all_silent
 from runbook.secrets import redact
 from runbook.views.cells import to_typed
-from runbook.views.frames import pd
 from runbook.views.marks import LITERAL, MARKS
 from runbook.views.tables import Table, folded, text_rows
 
@@ -53,6 +54,8 @@ if TYPE_CHECKING:
 NOT_ANSWERING = (EndpointUnreachable, EndpointTimeout, NotReady, NoLeader, LeaderUnreachable, HostUnreachable)
 """Errors that leave a claim undecided: the service or host that could decide it does not answer."""
 _IS_BROKEN = ContextVar("is_broken", default=False)
+
+type _Frame = pd.DataFrame  # a dataclass looks up a dotted name, which would import pandas
 
 
 @dataclass(frozen=True)
@@ -78,7 +81,7 @@ class CheckOutcome:
 
     holds: bool
     text: str
-    table: pd.DataFrame | None = None
+    table: _Frame | None = None
     hint: str | None = None
     final: bool = False
     evaluated: bool = True

@@ -11,12 +11,9 @@ least 40% longer. A cache that lasts for one section saves almost none of them.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from runbook import events
 from runbook.hosts.facts.cache import AnswerStore, cache
-
-Result = TypeVar("Result")
 
 _PASSING = ("progress", "stored", "sent", "returned", "active_check")
 """The events that are never held back. A value is stored only once, and what was sent cannot be dropped."""
@@ -42,7 +39,9 @@ def require_fresh_facts() -> None:
     _held.release()
 
 
-def with_first_pass(call: Callable[[], Result], store: AnswerStore, before_second: Callable[[], None]) -> Result:
+def with_first_pass[Result](
+    call: Callable[[], Result], store: AnswerStore, before_second: Callable[[], None]
+) -> Result:
     """Run `call` on the cached facts in `store`, and return its result. If it needs fresh facts, drop its events, call
     `before_second`, and run it again without the cache.
     """
@@ -61,7 +60,7 @@ def with_first_pass(call: Callable[[], Result], store: AnswerStore, before_secon
     return call()
 
 
-def _call_with_cached_facts(call: Callable[[], Result]) -> Result:
+def _call_with_cached_facts[Result](call: Callable[[], Result]) -> Result:
     """Return `call()` on cached facts. If it fails after using one, raise FreshFactsNeeded in place of its error."""
     try:
         with cache.consulted():

@@ -18,7 +18,7 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Self
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.paths import RECORD_VARIABLE
@@ -60,8 +60,6 @@ from runbook.hosts.ssh.shell import Frame, Piece, question, quote
 from runbook.secrets import mask
 from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_on
-
-T = TypeVar("T")
 
 DEADLINE = 300.0
 """Default number of seconds for which a script or an upload on a host may make no progress."""
@@ -331,7 +329,7 @@ class Hosts:
             own_commands.announce(script, [host.name for host in self.members])
         return self.run_recorded(OWN_COMMAND, script, deadline)
 
-    def ask(self, fact: Fact[T]) -> dict[str, FactAnswer[T]]:
+    def ask[T](self, fact: Fact[T]) -> dict[str, FactAnswer[T]]:
         """Return a fact of all hosts, by host name. Raises nothing: on a host that does not answer, it is unknown."""
         return self.examine(lambda host: host[fact])
 
@@ -345,7 +343,7 @@ class Hosts:
         """Return the differences from the parameters that a host may keep: from `as_found`, or else from the site."""
         return self.as_found.get(name) or AsFound(found_on(self.site, name))
 
-    def examine(self, read: Callable[[HostFacts], T]) -> dict[str, T | Unknown]:
+    def examine[T](self, read: Callable[[HostFacts], T]) -> dict[str, T | Unknown]:
         """Call `read` with a new reading of each host, all at once, and return its results by host name.
 
         Where it needs a fact that is unknown, or raises another RunbookError, the result is `Unknown`.
@@ -362,7 +360,7 @@ class Hosts:
         results = run_concurrently(examine_host, self.members, workers=OPENING)
         return dict(zip((host.name for host in self.members), results, strict=True))
 
-    def examine_checked(self, read: Callable[[HostFacts], T]) -> dict[str, T]:
+    def examine_checked[T](self, read: Callable[[HostFacts], T]) -> dict[str, T]:
         """Return the results of `examine` if every host answers. Raises StepFailed, and the errors of a connection."""
         results = {}
         for host, result in self.examine(read).items():

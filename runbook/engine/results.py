@@ -7,6 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Self
 
+lazy import pandas as pd
+
 from runbook.engine.diff import masked_diff
 from runbook.engine.modes import Mode, Status
 from runbook.engine.result_table import ResultTable
@@ -16,7 +18,6 @@ from runbook.hosts.executions.execution import Execution
 from runbook.secrets import mask_message
 from runbook.views.cells import to_typed
 from runbook.views.change_table import ChangeTable
-from runbook.views.frames import pd
 from runbook.views.lines import fitted
 
 # Importing rich takes longer than the work on a few hosts, so it is imported only to show something.

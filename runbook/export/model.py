@@ -9,11 +9,9 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import Enum
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal
 
 from runbook.export.ledger import Cursor
-
-T = TypeVar("T")
 
 _OF_THE_SYSTEM = re.compile(
     r"/|/(?:proc|sys|dev|(?:var/)?run(?!/media|/mount|/secrets)|etc/localtime|etc/timezone)(?:/.*)?"
@@ -25,7 +23,7 @@ SANDBOX = "/mnt/mesos/sandbox"
 
 
 @dataclass(frozen=True)
-class Sourced(Generic[T]):
+class Sourced[T]:
     """A single value and its place."""
 
     value: T

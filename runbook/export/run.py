@@ -97,7 +97,7 @@ def _compare_secrets_with_last_export(to: Path, result: ExportReport) -> list[st
     """
     try:
         earlier = from_json(directory.read(to, "report.json"), ExportReport)
-    except (OSError, msgspec.MsgspecError):
+    except OSError, msgspec.MsgspecError:
         return []  # the first export; or an edited report, which `directory.write` refuses
     before = {app.id: app.secrets for app in earlier.apps if app.file}
     changed, dropped = [], []

@@ -124,7 +124,7 @@ def read(directory: Path) -> FleetHistory:
             raise RecordError(message, "open it with that version")
         history = FleetHistory.of(entries)
         summary(history)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         raise RecordError(f"{directory}: not the record of a fleet run", hint) from None
     except MALFORMED as error:
         raise RecordError(f"{path}: cannot be read: {error!r}", "keep the record unchanged as evidence") from error

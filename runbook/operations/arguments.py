@@ -12,7 +12,8 @@ from pydantic_core import PydanticCustomError
 from runbook._util.paths import from_notebook
 from runbook.errors import ParameterError, Problem
 from runbook.site import HostParameters, Site
-from runbook.site.arguments import NOTEBOOK, ArgumentsT, InputFile, above_zero, named_hosts, validated
+from runbook.site.arguments import NOTEBOOK, InputFile, above_zero, named_hosts, validated
+from runbook.site.schema import Parameters
 from runbook.site.values import refusal
 
 
@@ -41,7 +42,7 @@ class Validation:
             raise ParameterError(self.problems)
 
     @staticmethod
-    def model(kind: type[ArgumentsT], given: Mapping[str, object]) -> ArgumentsT:
+    def model[ArgumentsT: Parameters](kind: type[ArgumentsT], given: Mapping[str, object]) -> ArgumentsT:
         """Validate arguments that name no hosts against the model `kind`, and return it. Raises ParameterError."""
         return validated(kind, given)
 

@@ -10,12 +10,11 @@ import pandas as pd
 
 from runbook._util.wording import plural
 from runbook.engine.checks import CheckOutcome, Precondition, require
-from runbook.engine.gates.approval import Plan
 from runbook.engine.gates.request import GateRequest
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode, Status
 from runbook.records.results import StepTable
-from runbook.run.chapter import Chapter, ChapterT
+from runbook.run.chapter import Chapter
 from runbook.site import HostParameters, Site
 from runbook.views.tables import Table
 
@@ -29,7 +28,7 @@ class Operation(Chapter):
         """Return the connections to these hosts. `site`: the parameters that apply, if not those of the operation."""
         return replace(self.hosts(), site=site or self.site, members=tuple(hosts))
 
-    def include(self, kind: type[ChapterT], site: Site, hosts: Iterable[HostParameters]) -> ChapterT:
+    def include[ChapterT: Chapter](self, kind: type[ChapterT], site: Site, hosts: Iterable[HostParameters]) -> ChapterT:
         """Return a chapter on some hosts of `site`, whose sections run as parts of this operation's sections."""
         return kind.included(self.on(site.hosts, site).only(*(host.name for host in hosts)))
 
@@ -40,7 +39,7 @@ class Operation(Chapter):
         """
         self.agree(lambda: GateRequest(gate, question, evidence), lambda request: [request])
 
-    def agree(self, plan: Callable[[], Plan], requests: Callable[[Plan], Iterable[GateRequest]]) -> Plan:
+    def agree[Plan](self, plan: Callable[[], Plan], requests: Callable[[Plan], Iterable[GateRequest]]) -> Plan:
         """Call `plan`, and return its result. In apply mode, get approval for its `requests` (`Approval.agree`)."""
         return self.hosts().approval.agree(self.mode, plan, requests)
 

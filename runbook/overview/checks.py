@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first
@@ -77,7 +76,6 @@ FULL = 0.1
 
 _INSTALLERS = frozenset({"yum", "rpm"})
 
-T = TypeVar("T")
 Check = Callable[[Site, HostReport], Finding]
 
 
@@ -116,7 +114,7 @@ def evaluate(site: Site, reports: Sequence[HostReport], *, verifies: bool = Fals
     return results
 
 
-def _read_from_each_host(reports: Sequence[HostReport], read: Callable[[HostReport], T]) -> dict[str, T]:
+def _read_from_each_host[T](reports: Sequence[HostReport], read: Callable[[HostReport], T]) -> dict[str, T]:
     """Return the result of `read` by host name. Hosts that cannot be read are omitted: their checks show why."""
 
     def attempt(report: HostReport) -> tuple[str, T] | None:

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
-from typing import TypeVar
 
 from runbook.cluster.causes import ExaminedCluster, Kind
 from runbook.engine.undo import host_note
@@ -37,8 +36,6 @@ from runbook.site import Site
 from runbook.steps.containers import TASK_PREFIX
 from runbook.views.findings import Finding
 
-T = TypeVar("T")
-
 CHEAP_RULES = (
     *(disks.known_disks, disks.room, disks.writable, disks.mounted),
     *(kernel.memory, kernel.limits, kernel.forwarding, network.routes, pool),
@@ -62,7 +59,7 @@ class _CheapFacts(HostFacts):
         self._facts = list(facts)
         host.load(self._facts)
 
-    def __getitem__(self, fact: Fact[T]) -> FactAnswer[T]:
+    def __getitem__[T](self, fact: Fact[T]) -> FactAnswer[T]:
         return self._host[fact] if self._is_included(fact) else Unknown("not read")
 
     def load(self, facts: Iterable[AnyFact]) -> None:
@@ -76,7 +73,7 @@ def is_suspect(cluster: ExaminedCluster, name: str) -> bool:
     """Return whether a host shows a sign of a fault, or cannot be read completely. Raises nothing."""
     try:
         return any(signs(cluster, name))
-    except (RunbookError, OSError, LookupError, ValueError):  # the rules report what is unknown or malformed
+    except RunbookError, OSError, LookupError, ValueError:  # the rules report what is unknown or malformed
         return True
 
 

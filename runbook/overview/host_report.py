@@ -177,8 +177,11 @@ def _list_usual_facts(site: Site, host: HostParameters) -> Iterator[AnyFact]:
     """Yield the facts that most checks of preflight need, so that they are read in one batch."""
     yield from (ReaderId(), OS_RELEASE, Platform(), Capacity(), SystemState(), FIREWALLD, ListeningSockets())
     yield from map(ProgramPath, (*TOOLS, "rpm", "yum", "ss", "java", "docker"))
-    yield from (*MACHINE_FACTS, *NAME_FACTS, *map(Disk, required_space(site, host)))
+    yield from MACHINE_FACTS
+    yield from NAME_FACTS
+    yield from map(Disk, required_space(site, host))
     if "zookeeper" in host.roles:
         yield from (zookeeper_script(site), FileText(f"{site.zookeeper.conf_dir}/zookeeper-env.sh"))
     if "docker" in host.roles:
-        yield from (FILE_SYSTEMS, *docker_rivals(site))
+        yield FILE_SYSTEMS
+        yield from docker_rivals(site)

@@ -28,7 +28,7 @@ def ask_mysql(cluster: ExaminedCluster, hosts: Collection[str] = ()) -> Iterator
     name = app_id(cluster.site.mysql.app)
     try:
         app = deployed(cluster)
-    except (SecretError, ServiceError):
+    except SecretError, ServiceError:
         yield _build_unseen_row("Marathon has not listed its task")
         return
     if app is None:

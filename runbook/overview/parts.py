@@ -94,7 +94,7 @@ def _add_election_problems(status: PartStatus, cluster: ExaminedCluster) -> Part
         return status
     try:
         findings = judge_masters(master_views(cluster), election(cluster), quorum=cluster.site.quorum)
-    except (SecretError, ServiceError):  # `status` does not require ZooKeeper's credentials
+    except SecretError, ServiceError:  # `status` does not require ZooKeeper's credentials
         return replace(status, summary=f"{status.summary}; their election in ZooKeeper could not be checked")
     causes = [finding.cause for finding in findings if finding.severity is Severity.PROBLEM]
     return replace(status, state=Severity.WARNING, summary="; ".join([status.summary, *causes])) if causes else status

@@ -40,26 +40,6 @@ class ActionRun:
         return self.result.status.value if self.result else RUNNING
 
 
-class _ActionThread(threading.Thread):
-    """A thread that can be joined again after an interrupt, which marks a plain one as ended before Python 3.13."""
-
-    def __init__(self, target: Callable[[], None], name: str) -> None:
-        # A daemon thread: at exit, the interpreter waits for all other threads before it calls `close`. This thread
-        # may be waiting for the answer to a question, which only `close` gives.
-        super().__init__(target=target, name=name, daemon=True)
-        self._returned = threading.Event()
-
-    def run(self) -> None:
-        try:
-            super().run()
-        finally:
-            self._returned.set()
-
-    def join(self, timeout: float | None = None) -> None:
-        if self._returned.wait(timeout):
-            super().join()
-
-
 class ActionSession:
     """The actions of a session, its gate, and its state for the page.
 
@@ -94,7 +74,9 @@ class ActionSession:
             run = ActionRun(len(self.runs) + 1, datetime.now(UTC), step)
             self.runs = (*self.runs, run)
             self.progress = ""
-            thread = _ActionThread(lambda: self._execute_action(run), step.label)
+            # A daemon thread: at exit, the interpreter waits for all other threads before it calls `close`. This thread
+            # may be waiting for the answer to a question, which only `close` gives.
+            thread = threading.Thread(target=self._execute_action, args=(run,), name=step.label, daemon=True)
             thread.start()
             self._thread = thread
         return True

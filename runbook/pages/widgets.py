@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import ipywidgets
 from markupsafe import Markup
-
-Item = TypeVar("Item")
 
 
 def button(label: str, pressed: Callable[[], object], tooltip: str, style: str = "") -> ipywidgets.Button:
@@ -32,7 +30,7 @@ def set_visible(visible: bool, *widgets: ipywidgets.DOMWidget) -> None:
             widget.layout.display = display
 
 
-class PagedList(Generic[Item]):
+class PagedList[Item]:
     """A list with one selected item, shown `rows` at a time.
 
     `text` returns the text of an item. `selected` is called when the user selects an item, `turned` when the user turns

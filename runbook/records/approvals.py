@@ -85,7 +85,7 @@ class SecondApproval:
         """Return the second signer if the file still has the requested payload and an acceptable second signature."""
         try:
             signed = Envelope.parse(files.read(path))
-        except (FileNotFoundError, ValueError):
+        except FileNotFoundError, ValueError:
             return None
         if (signed.payload, signed.payload_type) != (asked.payload, asked.payload_type):
             return None

@@ -30,7 +30,7 @@ def may_have_changes(directory: Path) -> bool:
     """Return False if a record's journal shows no change, without decoding it. Most records are plans and checks."""
     try:
         return _SIGNS_OF_CHANGE.search(files.read(directory / journal.NAME)) is not None
-    except (OSError, RecordError):  # its reader reports that
+    except OSError, RecordError:  # its reader reports that
         return True
 
 

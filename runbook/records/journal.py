@@ -324,7 +324,7 @@ def _parse_entry(line: bytes) -> Entry | None:
     """Return the entry in a line; None unless it is a JSON object with `seq` and `event`."""
     try:
         entry = fast_json.loads(line)
-    except (ValueError, RecursionError):  # incomplete, not UTF-8, or nested more deeply than any entry
+    except ValueError, RecursionError:  # incomplete, not UTF-8, or nested more deeply than any entry
         return None
     is_entry = isinstance(entry, dict) and isinstance(entry.get("seq"), int) and isinstance(entry.get("event"), str)
     return entry if is_entry else None

@@ -292,7 +292,7 @@ def contains(directory: Path, text: str) -> bool:
     """
     try:
         content = files.read(directory / journal.NAME)
-    except (OSError, RecordError):
+    except OSError, RecordError:
         return False
     folded = text.casefold()
     return any(

@@ -56,7 +56,7 @@ def start_time(process: int) -> int | None:
     """Return when a process was started, in clock ticks since boot; None if it has ended, or is a zombie."""
     try:
         stat = Path(f"/proc/{process}/stat").read_text(encoding="utf-8", errors="replace")
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return None
     fields = stat.rpartition(")")[2].split()  # proc(5): the state is field 3, the start time field 22
     return None if fields[0] in "ZX" else int(fields[19])

@@ -158,7 +158,7 @@ def _read_git_state(file: Path, *others: Path, only_these: bool = False) -> tupl
             return commit, True
         paths = ("--ignored", "--", file, *others) if only_these else ()
         return commit, bool(git("status", "--porcelain", *paths))
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return None, None
 
 
@@ -166,7 +166,7 @@ def all_of(outputs: Path) -> list[Path]:
     """Return the directories of all records, oldest first. Raises RecordError if `outputs` cannot be read."""
     try:
         return [path for name in sorted(os.listdir(outputs)) if is_record(path := outputs / name)]
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return []
     except OSError as error:
         raise RecordError(f"{outputs}: cannot be read: {error.strerror}", "check its permissions") from error
@@ -198,7 +198,7 @@ def is_record(directory: Path) -> bool:
         return True
     try:
         return not {entry.name for entry in os.scandir(directory)}.isdisjoint({journal.NAME, RECORD, SEAL, REPORT})
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     except OSError:  # possibly a record that this user may not read
         return True

@@ -7,7 +7,7 @@ one describes the record. They apply since format 8.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from runbook.engine.modes import Mode
 from runbook.engine.outcomes import Outcome
@@ -34,9 +34,6 @@ class Run(Protocol):
 
     @property
     def has_changed(self) -> bool: ...
-
-
-RunT = TypeVar("RunT", bound=Run)
 
 
 def mark_superseded(runs: Sequence[Run]) -> None:
@@ -95,7 +92,7 @@ def find_mode(runs: Iterable[Run]) -> Mode:
     return max((run.mode for run in runs), key=[Mode.PLAN, Mode.VERIFY, Mode.APPLY].index)
 
 
-def find_main_run(runs: Sequence[RunT]) -> RunT:
+def find_main_run[RunT: Run](runs: Sequence[RunT]) -> RunT:
     """Return the run that an auditor looks for: the last that changed something, else failed, else applied or ran."""
     return max(
         reversed(runs),

@@ -10,6 +10,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar
 
+lazy import pandas as pd
+
 from runbook._util.wording import chapter_heading
 from runbook.engine import outcomes
 from runbook.engine.modes import Mode
@@ -23,7 +25,6 @@ from runbook.records.expected_gates import expected_approvals
 from runbook.records.history import ChapterHistory
 from runbook.records.section_history import SectionHistory, describe_active_checks
 from runbook.views.cells import to_typed
-from runbook.views.frames import pd
 from runbook.views.marks import MARKS
 from runbook.views.table_html import STYLE
 

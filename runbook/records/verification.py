@@ -384,7 +384,7 @@ def _verify_previous(result: Verification, previous: Any, chain: Chain) -> None:
         case {"record": str(earlier), "sha256": str()}:
             try:
                 _verify_link(result, record.parent_of(result.directory) / earlier, name, previous)
-            except (FileNotFoundError, ValueError):
+            except FileNotFoundError, ValueError:
                 _report_missing(result, earlier, chain)
             except RecordError as error:
                 result.notes.append(f"{name}: the record before it was not compared: {error.message}")
@@ -403,7 +403,7 @@ def _verify_plan(result: Verification, plan: Any) -> None:
         case {"record": str(reviewed), "sha256": str()}:
             try:
                 _verify_link(result, record.parent_of(result.directory) / reviewed, name, plan)
-            except (FileNotFoundError, ValueError, RecordError):
+            except FileNotFoundError, ValueError, RecordError:
                 result.notes.append(f"{name}: its reviewed plan, {reviewed}, is not beside it and was not compared")
 
 
@@ -449,7 +449,7 @@ def envelope_digests(directory: Path) -> list[str]:
     missing."""
     try:
         data = files.read(directory / PROVENANCE)
-    except (RecordError, OSError):
+    except RecordError, OSError:
         return []
     try:
         return Envelope.parse(data).digests()
@@ -461,5 +461,5 @@ def _parse_json(data: bytes) -> object:
     """Return the parsed JSON; None if the text is not valid JSON, not UTF-8, or nested more deeply than any record."""
     try:
         return fast_json.loads(data)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None

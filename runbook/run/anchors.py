@@ -264,7 +264,7 @@ def _add_anchor(client: KazooClient, path: str, anchor: Anchor) -> None:
             else:
                 client.set_async(path, data, version).get(timeout=ANSWER)
             return
-        except (BadVersionError, NodeExistsError):
+        except BadVersionError, NodeExistsError:
             continue
     raise BadVersionError(f"another rollout changed {path} during each of three attempts")
 

@@ -20,7 +20,7 @@ import inspect
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, ParamSpec, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, Self, cast
 
 from runbook import events
 from runbook.engine import own_commands
@@ -49,13 +49,10 @@ if TYPE_CHECKING:
     from runbook.views.findings import Findings
     from runbook.views.tables import Table
 
-ChapterT = TypeVar("ChapterT", bound="Chapter")
-Arguments = ParamSpec("Arguments")
-Result = TypeVar("Result")
-_Method = Callable[Concatenate[ChapterT, Arguments], Result]
+type _Method[ChapterT, **Arguments, Result] = Callable[Concatenate[ChapterT, Arguments], Result]
 
 
-def section(
+def section[ChapterT: Chapter, **Arguments, Result](
     number: str | Callable[..., str], title: str
 ) -> Callable[[_Method[ChapterT, Arguments, Result]], _Method[ChapterT, Arguments, Result]]:
     """Declare a method of a chapter as section `number` of the 2016 guide.
@@ -258,7 +255,7 @@ class Chapter:
         """
         return check(name, probe, mode=self.mode, deadline=deadline, required=required)
 
-    def run_step(self, step: api.ApiStep[api.Client, api.State], client: api.Client) -> ApplyResult:
+    def run_step[Client, State](self, step: api.ApiStep[Client, State], client: Client) -> ApplyResult:
         """Run a step that works through an API `client`, such as Marathon's, instead of SSH. Return its result.
 
         The step runs in the chapter's mode, and asks at its gates. Raises what `steps.api.run` raises.

@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
@@ -37,8 +37,6 @@ VARIABLE = "RUNBOOK_SUPERVISOR"
 """Environment variable that passes the path of the socket to the Jupyter kernels of a rollout."""
 ERRORS = {kind.__name__: kind for kind in (LockHeld, LockUnavailable, RecordError)}
 """The errors that an answer can carry."""
-
-Answer = TypeVar("Answer")
 
 
 @dataclass(frozen=True)
@@ -146,7 +144,7 @@ class Supervisor:
         """Clear the rollout's cache of facts."""
         self._send_request(object, "empty facts")
 
-    def _send_request(self, kind: type[Answer], *question: object) -> Answer:
+    def _send_request[Answer](self, kind: type[Answer], *question: object) -> Answer:
         """Send a request to the rollout, and return its answer as `kind`. Raises the error that the reply carries."""
         try:
             with socket.socket(socket.AF_UNIX) as connection:

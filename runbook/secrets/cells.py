@@ -26,7 +26,7 @@ def mask_cell(source: str) -> str:
         return source
     try:
         tree = ast.parse(_MAGIC.sub("#", source))  # of the same length, so the positions hold
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return mask(source)
     code = source.encode()  # the columns of `ast` count bytes
     lines = list(accumulate(map(len, code.splitlines(keepends=True)), initial=0))

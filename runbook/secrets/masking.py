@@ -358,7 +358,7 @@ def _decode_json_at(text: str, start: int) -> tuple[Any, int]:
             cut = error.pos > size - 16 or (error.msg.startswith("Unterminated") and "\n" not in part[error.pos :])
             if len(part) < size or not cut:
                 return None, 0
-        except (RecursionError, ValueError):  # nested too deeply, or a number that is too long
+        except RecursionError, ValueError:  # nested too deeply, or a number that is too long
             return None, 0
         size *= 8
 
@@ -471,7 +471,7 @@ def _mask_data_by_look(data: Any, name: str = "") -> Any:
         return {key: _mask_data_by_look(value, _get_field_name(key, data)) for key, value in data.items()}
     if isinstance(data, list | tuple):
         options = (item if isinstance(item, str) and re.fullmatch(r"--[\w.-]+", item) else "" for item in ("", *data))
-        return _rebuild_sequence(data, map(_mask_data_by_look, data, options))
+        return _rebuild_sequence(data, map(_mask_data_by_look, data, options, strict=False))
     return data
 
 

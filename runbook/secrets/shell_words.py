@@ -15,7 +15,6 @@ SUBSTITUTION = "\ue001"
 """The character that stands for `$(…)`, `<(…)` or backquotes in the value of a word."""
 _DEEPEST = 20  # substitutions in each other; a deeper one is read as text
 
-# No group is repeated with `*+` or `++`: Python 3.11.2 then keeps what a failed repetition has read.
 _TOKEN = re.compile(
     r"""(?>(?:[ \t]|\\\n)*)
         (?: (?P<plain>[^ \t\n;&|<>()'"`\\\#][^ \t\n;&|<>()'"`\\]*+(?![^ \t\n;&|]))

@@ -124,7 +124,7 @@ def _find_matching_agent_key(path: Path, public: Path) -> SigningKey:
     try:
         requested = SshPublicKey.parse(_read_key_file(public).decode()).fingerprint
         return next(key for key in _list_agent_keys() if key.public.fingerprint == requested)
-    except (SigningError, ValueError, StopIteration):
+    except SigningError, ValueError, StopIteration:
         problem = "contains only a public key" if path == public else "has a passphrase"
         message = f"{path}: the key {problem}, and ssh-agent does not hold it"
         raise SigningError(message, f"run: ssh-add {path.with_suffix('') if path == public else path}") from None

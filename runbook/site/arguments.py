@@ -18,7 +18,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated, TypeVar
+from typing import Annotated
 
 from pydantic import AfterValidator, BeforeValidator, ConfigDict, PlainValidator, ValidationError, ValidationInfo
 
@@ -34,8 +34,6 @@ from runbook.site.values import checked_path, is_public_key, refusal, shortened
 
 NOTEBOOK = Path("notebook")
 """The file name shown in a `Problem` with a notebook's parameters."""
-
-ArgumentsT = TypeVar("ArgumentsT", bound=Parameters)
 
 
 class OperationArguments(Parameters):
@@ -63,7 +61,9 @@ class _Given(ParameterFile):
     required: Collection[str] = ()
 
 
-def validated(model: type[ArgumentsT], given: Mapping[str, object], site: Site | None = None) -> ArgumentsT:
+def validated[ArgumentsT: Parameters](
+    model: type[ArgumentsT], given: Mapping[str, object], site: Site | None = None
+) -> ArgumentsT:
     """Return arguments as an instance of their model. Fields that name hosts need the `site`.
 
     Raises ParameterError with the problems of all fields.

@@ -34,6 +34,6 @@ def _has_same_values(content: bytes, rest: bytes, path: Path) -> bool:
     """
     try:
         whole, remaining = parse(content.decode(), path), parse(rest.decode(), path)
-    except (ParameterError, UnicodeDecodeError):
+    except ParameterError, UnicodeDecodeError:
         return False
     return {key: value for key, value in whole.data.items() if key != _KEY} == remaining.data

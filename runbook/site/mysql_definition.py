@@ -65,7 +65,7 @@ def value_at(definition: Definition, place: Location) -> Any:
     for part in place:
         try:
             value = value[part]
-        except (LookupError, TypeError):
+        except LookupError, TypeError:
             return None
     return value
 

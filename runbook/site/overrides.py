@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from functools import cache, cached_property
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from pydantic import BaseModel, PrivateAttr, TypeAdapter, ValidationError
 
@@ -14,8 +14,6 @@ from runbook.site.errors import did_you_mean, record_errors
 from runbook.site.roles import Role
 from runbook.site.schema import HostParameters, SiteParameters
 from runbook.site.source import Location, ParameterFile
-
-Model = TypeVar("Model", bound=BaseModel)
 
 OVERRIDABLE: Mapping[str, tuple[Role, ...]] = {
     "zookeeper.version": ("zookeeper",),
@@ -136,7 +134,7 @@ def _convert_overrides(host: HostParameters) -> dict[str, Any]:
     return {name: _build_adapter(name).validate_python(value) for name, value in host.overrides.items()}
 
 
-def _copy_with_value(section: Model, name: str, value: Any) -> Model:
+def _copy_with_value[Model: BaseModel](section: Model, name: str, value: Any) -> Model:
     """Return a copy of a section in which the field with a dotted name has another value."""
     first, _, rest = name.partition(".")
     if rest:

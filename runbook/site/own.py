@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Generic, Protocol, Self, TypeVar, overload
+from typing import Protocol, Self, overload
 
 from runbook.site.schema import Parameters
 from runbook.site.site import Site
-
-Model = TypeVar("Model", bound=Parameters)
 
 
 class _OnSite(Protocol):
@@ -16,7 +14,7 @@ class _OnSite(Protocol):
 
 
 @dataclass(frozen=True)
-class OwnSection(Generic[Model]):
+class OwnSection[Model: Parameters]:
     """Declares, as a class attribute of a chapter, that `model` describes `own.NAME` in the parameter file.
 
     On an open chapter the attribute is the validated section. A rollout validates it before its first chapter runs.

@@ -15,7 +15,7 @@ import json
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self
 
 from pydantic import PrivateAttr, TypeAdapter, ValidationError, ValidationInfo, create_model, model_validator
 
@@ -43,8 +43,6 @@ from runbook.site.yaml_source import parse
 if TYPE_CHECKING:  # like ssh_resolution, imported only for a site that has the parameter
     from runbook.site.software import Software
 
-Upload = TypeVar("Upload", ImageParameters, ArtifactParameters)
-Section = TypeVar("Section", bound=Parameters)
 
 _SECRETS: Mapping[str | int, tuple[frozenset[str], tuple[Role, ...]]] = {
     "apps": (frozenset({"4", "5"}), ("marathon",)),
@@ -300,7 +298,9 @@ class Site(overrides.OverridableSite):
         """Return the artifact that is declared as `name` under `artifacts`. Raises ParameterError if there is none."""
         return self._get_upload("artifacts", self.artifacts, name)
 
-    def _get_upload(self, section: str, declared: Mapping[str, Upload], name: str) -> Upload:
+    def _get_upload[Upload: (ImageParameters, ArtifactParameters)](
+        self, section: str, declared: Mapping[str, Upload], name: str
+    ) -> Upload:
         """Return the image or artifact `declared[name]`. Raises ParameterError, at `section`, if there is none."""
         if name not in declared:
             raise ParameterError([self._file.problem(section, *files.undeclared(section, declared, name))])
@@ -383,7 +383,7 @@ class Site(overrides.OverridableSite):
 
     # sections of the user's own chapters
 
-    def own_section(self, name: str, model: type[Section]) -> Section:
+    def own_section[Section: Parameters](self, name: str, model: type[Section]) -> Section:
         """Return `own.NAME` as a `model`, with its defaults. Resolves its secrets, which are masked from then on.
 
         Raises ParameterError with the line of each refused value, and of each secret that cannot be resolved.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -96,7 +96,7 @@ class ParameterFile:
             self.refuse(place, "the key is not a string of visible characters", "put the key in quotes")
         return False
 
-    def number(self, text: str, location: Location, convert: Callable[[str], float]) -> float | None:
+    def number(self, text: str, location: Location, convert: type[int | float]) -> float | None:
         """Return the number in `text`, and store its spelling in `written`.
 
         If programs may disagree on it, record a problem and return None.

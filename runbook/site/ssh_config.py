@@ -363,7 +363,7 @@ def port_number(text: str) -> int:
         return int(text) if int(text) <= 65535 else 0
     try:
         return socket.getservbyname(text, "tcp")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 
@@ -386,7 +386,7 @@ def _canonicalize_hostname(options: Options) -> str:
     for domain in domains.words if domains else ():
         try:
             socket.getaddrinfo(f"{name}.{domain}.", None)
-        except (OSError, UnicodeError):
+        except OSError, UnicodeError:
             continue
         return f"{name}.{domain.lower()}"
     if options.word("canonicalizefallbacklocal").lower() in ("no", "false"):

@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from dataclasses import replace
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar
 
 from runbook.engine.change import Change
 from runbook.engine.changing import begin_change
@@ -38,9 +38,6 @@ from runbook.errors import (
 )
 from runbook.hosts.executions.recording import StepRequests
 
-Client = TypeVar("Client")
-State = TypeVar("State")
-
 SILENT = (*NOT_ANSWERING, ConnectionCut)
 """Errors after which the result is `unreachable`: the service did not answer, or not completely."""
 _OUT_OF_REACH = (TlsFailed, TunnelFailed)
@@ -51,7 +48,7 @@ class ChangeDeclined(StepFailed):
     """The current state rules the change out, and nothing was changed. A step raises this in `plan`."""
 
 
-class ApiStep(ABC, Generic[Client, State]):
+class ApiStep[Client, State](ABC):
     """The desired state of one thing behind an API. Results show `service` in place of a host."""
 
     service: ClassVar[str]
@@ -94,19 +91,19 @@ class ApiStep(ABC, Generic[Client, State]):
         """
         return ()
 
-    def validate(self, state: State) -> None:
+    def validate(self, state: State) -> None:  # noqa: B027
         """Raise an error if the service would refuse the change from `state`.
 
         Called in plan mode, so that a plan fails where `apply` would.
         """
 
-    def require_accepted(self, client: Client, state: State) -> None:
+    def require_accepted(self, client: Client, state: State) -> None:  # noqa: B027
         """Raise an error if the service would refuse the change, by rules for which it must be asked.
 
         Called in plan mode and in apply mode, before the gate.
         """
 
-    def prepare(self, client: Client) -> None:
+    def prepare(self, client: Client) -> None:  # noqa: B027
         """Wait, in apply mode, until the service can accept changes, such as after an election."""
 
     def verify(self, client: Client, change: Change | None, applied: Any) -> None:
@@ -131,7 +128,7 @@ class ApiStep(ABC, Generic[Client, State]):
         return None
 
 
-def run(
+def run[Client, State](
     step: ApiStep[Client, State],
     client: Client,
     mode: Mode,
@@ -178,7 +175,7 @@ def run(
     return attempt.record_change(Status.CHANGED)
 
 
-class _Attempt(Generic[Client, State]):
+class _Attempt[Client, State]:
     """One run of a step. It keeps the last planned change, which the result shows however the run ends."""
 
     def __init__(self, step: ApiStep[Client, State], client: Client, mode: Mode, approval: Approval) -> None:
@@ -272,7 +269,7 @@ class _Refused(Exception):
         self.error, self.summary = error, summary
 
 
-def _build_gate_requests(step: ApiStep[Client, State], change: Change) -> list[GateRequest]:
+def _build_gate_requests[Client, State](step: ApiStep[Client, State], change: Change) -> list[GateRequest]:
     """Return the gate requests of a change, each with its values, and the hashes of the lines that it would add."""
     values = (ChangedValues(step.service, step.label, change.diff),)
     requests = []
@@ -282,16 +279,16 @@ def _build_gate_requests(step: ApiStep[Client, State], change: Change) -> list[G
     return requests
 
 
-def _describe_change(step: ApiStep[Client, State], change: Change) -> ProposedChange:
+def _describe_change[Client, State](step: ApiStep[Client, State], change: Change) -> ProposedChange:
     proposed = ProposedChange(step.service, step.label, change.summary, change.diff, step.touches)
     return replace(proposed, files=_build_version_marks(step, change), is_part=is_part_of_a_change())
 
 
-def _build_version_marks(step: ApiStep[Client, State], change: Change) -> FileMarks:
+def _build_version_marks[Client, State](step: ApiStep[Client, State], change: Change) -> FileMarks:
     return {f"{VERSION}{subject}": [change.review.version] for subject in step.touches if change.review.version}
 
 
-def _clear_change(
+def _clear_change[Client, State](
     step: ApiStep[Client, State],
     client: Client,
     change: Change | None,
@@ -310,7 +307,7 @@ def _clear_change(
     return cleared(rounds.plan, delays, lambda: step.label, before=rounds.ask, exclusive=exclusive)
 
 
-class _GateRounds(Generic[Client, State]):
+class _GateRounds[Client, State]:
     """A change and its approvals so far. Each round of `cleared` calls `ask`, `plan` and `is_outdated`."""
 
     def __init__(self, step: ApiStep[Client, State], client: Client, change: Change, approval: Approval) -> None:

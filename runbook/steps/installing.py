@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import TypeVar
 
 from runbook.engine.change import Change
 from runbook.hosts.facts import Fact, Found, HostFacts, Unknown
@@ -17,8 +16,6 @@ from runbook.hosts.facts.processes import ProcessDetails
 from runbook.hosts.facts.system import DaemonSupport, Platform, SupportLevel, support_for
 from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.site.roles import ROLE_OF_UNIT, ROLES
-
-Value = TypeVar("Value")
 
 MESOS, MARATHON, DOCKER = ("mesos-master", "mesos-slave"), ("marathon",), ("docker",)
 """The units of each package."""
@@ -42,7 +39,7 @@ def installed_as(host: HostFacts, name: str, desired: str | None) -> str:
     return str(desired) if package_manager(host) == "dpkg" else package.version
 
 
-def from_packages(host: HostFacts, fact: Fact[Value]) -> Value | None:
+def from_packages[Value](host: HostFacts, fact: Fact[Value]) -> Value | None:
     """Return the value of a fact about packages; None also on a host without rpm and dpkg. Raises FactUnknown."""
     return host.value(fact) if _may_have_package_manager(host, fact) else None
 
@@ -52,7 +49,7 @@ def has_packages(host: HostFacts, name: str) -> bool:
     return _may_have_package_manager(host, InstalledPackage(name))
 
 
-def _may_have_package_manager(host: HostFacts, fact: Fact[Value]) -> bool:
+def _may_have_package_manager[Value](host: HostFacts, fact: Fact[Value]) -> bool:
     """Return False only if `fact` is unknown, and the host is known to have neither rpm nor dpkg."""
     if not isinstance(host[fact], Unknown):
         return True

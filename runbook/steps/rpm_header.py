@@ -123,7 +123,7 @@ def header_of(path: Path) -> RpmHeader:
     try:
         with open_regular(path) as file:
             return RpmHeader.parse(header_in(file))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return RpmHeader(0)
 
 

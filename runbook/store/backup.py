@@ -170,7 +170,7 @@ class Backup:
         """Return the data that `annotate` wrote under `name`; None if it is missing or cannot be read."""
         try:
             return json.loads(read_regular(self.directory / f"{name}.note.json", LARGEST))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
 
 

@@ -282,11 +282,11 @@ def _read_index_entry(path: Path) -> Entry | None:
     """Return the entry in a file of the index; None if it is missing or damaged."""
     try:
         return from_json(read_regular(path, SAMPLE), Entry)
-    except (OSError, ValueError, msgspec.MsgspecError):
+    except OSError, ValueError, msgspec.MsgspecError:
         return None
 
 
-def _read_decrypted(file: IO[bytes], identities: Identities | None) -> Generator[bytes, None, None]:
+def _read_decrypted(file: IO[bytes], identities: Identities | None) -> Generator[bytes]:
     yield from identities.decrypt(file) if identities else iter(partial(file.read, CHUNK), b"")
 
 

@@ -91,7 +91,7 @@ class Identities:
                     keys.append(pyrage.ssh.Identity.from_buffer(_convert_to_openssh(text.encode())))
                 else:
                     keys += [pyrage.x25519.Identity.from_str(line) for line in _list_key_lines(text) or [""]]
-            except (pyrage.IdentityError, ValueError, TypeError, UnsupportedAlgorithm):
+            except pyrage.IdentityError, ValueError, TypeError, UnsupportedAlgorithm:
                 hint = "use a file of age-keygen, or a copy of the SSH key without a passphrase (ssh-keygen -p)"
                 raise BackupError(f"{path}: not a private key that can decrypt", hint) from None
         return cls(tuple(keys))

@@ -154,5 +154,5 @@ def _subtract_period(time: datetime, period: str) -> datetime:
         first_day = local.replace(year=year, month=month + 1, day=1)
         day = first_day + timedelta(days=local.day - 1 - amounts["d"], weeks=-amounts["w"])
         return day.astimezone() - timedelta(hours=amounts["h"])
-    except (ValueError, OverflowError):  # before the year 1
+    except ValueError, OverflowError:  # before the year 1
         return datetime.min.replace(tzinfo=UTC)

@@ -8,9 +8,10 @@ from dataclasses import dataclass
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
+lazy import pandas as pd
+
 from runbook.views import svg
 from runbook.views.cells import to_typed
-from runbook.views.frames import pd
 from runbook.views.marks import Tone
 
 _LEFT, _WIDTH, _ROW = 100, 700, 36

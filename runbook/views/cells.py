@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any, Self
 
-from runbook.views.frames import pd
+lazy import pandas as pd
 
 TIME = "datetime64[ns, UTC]"
 SPAN = "timedelta64[ns]"
@@ -131,7 +131,7 @@ def _to_column(cells: Sequence[object]) -> pd.Series[Any]:
         return values.infer_objects()
     try:
         return pd.Series(values.tolist(), dtype=dtype)
-    except (OverflowError, TypeError, ValueError):  # a host may report what no dtype holds, such as the year 1
+    except OverflowError, TypeError, ValueError:  # a host may report what no dtype holds, such as the year 1
         return values
 
 

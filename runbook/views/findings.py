@@ -6,10 +6,11 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field, fields
 from enum import StrEnum
 from itertools import takewhile
-from typing import TYPE_CHECKING, Any, ClassVar, Self, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Self
+
+lazy import pandas as pd
 
 from runbook.views.cells import to_typed
-from runbook.views.frames import pd
 from runbook.views.marks import MARKS
 
 if TYPE_CHECKING:
@@ -171,16 +172,13 @@ class ComparedFinding(Finding):
         return f"{super().marked_cause} ({': '.join(filter(None, [self.news, self.remark]))})"
 
 
-FindingT = TypeVar("FindingT", bound=Finding)
-
-
 def list_blamed(findings: Iterable[Finding], hosts: Container[str]) -> tuple[str, ...]:
     """Return the subjects of the findings if each is one of the `hosts`, and otherwise none (`CheckOutcome.blamed`)."""
     subjects = tuple(finding.subject for finding in findings)
     return subjects if all(subject in hosts for subject in subjects) else ()
 
 
-def by_cause(findings: Iterable[FindingT]) -> list[list[FindingT]]:
+def by_cause[FindingT: Finding](findings: Iterable[FindingT]) -> list[list[FindingT]]:
     """Group findings by severity and cause: problems, warnings, unknowns, notes, then those that are ok.
 
     Leading findings of a failed access stay first, because the other findings may then be incomplete.

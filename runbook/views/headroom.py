@@ -8,10 +8,10 @@ from dataclasses import astuple, dataclass, fields
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.table import Table as RichTable
 from rich.text import Text
+lazy import pandas as pd
 
 from runbook.views import svg
 from runbook.views.cells import to_typed
-from runbook.views.frames import pd
 from runbook.views.marks import MARKS
 
 SHOWN = 25

@@ -102,7 +102,7 @@ class Table:
             [column.name, *(cell.replace("\n", "\\n") for cell in column.cells)] for column in self._text_columns()
         ]
         widths = [max(map(len, column)) for column in columns]
-        lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in zip(*columns, strict=True)]
+        lines = ["  ".join(map(str.ljust, row, widths, strict=True)).rstrip() for row in zip(*columns, strict=True)]
         return "\n".join([self.caption, *lines] if self.caption else lines).translate(VISIBLE)
 
 
@@ -169,7 +169,7 @@ def _draw_columns(
         table.add_column(Text(column.name), overflow="fold", no_wrap=has_only_names)
     rows = list(zip(*(column.cells for column in columns), strict=True))
     for row in rows:
-        table.add_row(*map(cell, columns, row))
+        table.add_row(*map(cell, columns, row, strict=True))
     if not rows or console.measure(table, options=options.update_width(sys.maxsize)).minimum <= options.max_width:
         yield table
         return

@@ -12,10 +12,11 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from html import escape
 
+lazy import pandas as pd
+
 from runbook._util.wording import first, plural
 from runbook.site import ROLES, HostParameters, Role, Site
 from runbook.views.cells import to_typed
-from runbook.views.frames import pd
 from runbook.views.marks import Tone, mark_of
 from runbook.views.svg import to_html
 

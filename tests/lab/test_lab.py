@@ -478,7 +478,7 @@ def fetch(node: Node, port: int, path: str = "/") -> tuple[int, str]:
     try:
         with urllib.request.urlopen(f"http://{node.address}:{port}{path}", timeout=5) as answer:
             return answer.status, answer.read().decode()
-    except (ConnectionError, urllib.error.URLError):
+    except ConnectionError, urllib.error.URLError:
         return 0, ""
 
 

@@ -81,7 +81,7 @@ class Command:
         """The journal so far."""
         try:
             return journal.read(self.record / journal.NAME)
-        except (FileNotFoundError, ValueError):  # not begun yet
+        except FileNotFoundError, ValueError:  # not begun yet
             return []
 
     @property

@@ -46,7 +46,7 @@ def read(root: Path, key: pyrage.x25519.Identity) -> dict[str, Saved]:
         try:
             text = (directory / "manifest.json").read_bytes()
             manifest = json.loads(text)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             backups["", directory.name] = Saved(damaged=["manifest.json"])
             continue
         entries, parts = manifest["entries"], manifest["parts"]

@@ -49,7 +49,7 @@ class ZooKeeperStore:
             return False
         try:
             connected[number % len(connected)].create_async(f"{self._path}/{number}").get(timeout=TIMEOUT)
-        except (KazooException, KazooTimeoutError):
+        except KazooException, KazooTimeoutError:
             return False
         return True
 
@@ -62,7 +62,7 @@ class ZooKeeperStore:
                 client.sync_async("/").get(timeout=READ_TIMEOUT)
                 exists = client.exists_async(self._path).get(timeout=READ_TIMEOUT)
                 names = client.get_children_async(self._path).get(timeout=READ_TIMEOUT) if exists else []
-            except (KazooException, KazooTimeoutError):
+            except KazooException, KazooTimeoutError:
                 continue
             self._seen.readings.append(Reading("zookeeper", host, began, runs_of(map(int, names))))
             answers += 1

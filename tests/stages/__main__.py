@@ -69,7 +69,7 @@ def _table(stages: list[Stage]) -> list[str]:
     """Return a row for each stage, and below them the files that have failed in any run."""
     rows = [("stage", "result", "failed runs", "files passed", "their tests", "minutes"), *map(_row, stages)]
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
+    lines = ["  ".join(map(str.ljust, row, widths, strict=True)).rstrip() for row in rows]
     for stage in stages:
         failed = {result.name for result in stage.results() if not result.passed} - {WHOLE}
         for file in sorted(failed):

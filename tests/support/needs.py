@@ -14,11 +14,8 @@ from __future__ import annotations
 import os
 import shutil
 from dataclasses import dataclass
-from typing import TypeVar
 
 import pytest
-
-Test = TypeVar("Test")
 
 
 @dataclass(frozen=True)
@@ -32,7 +29,7 @@ class Need:
     def marks(self) -> list[pytest.MarkDecorator]:
         return [pytest.mark.slow, pytest.mark.skipif(not self.is_met, reason=f"needs {self.subject}")]
 
-    def __call__(self, test: Test) -> Test:
+    def __call__[Test](self, test: Test) -> Test:
         for mark in self.marks:
             test = mark(test)
         return test

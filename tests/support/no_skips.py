@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Generator
-from typing import TypeVar
 
 import pytest
-
-Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -20,7 +17,7 @@ def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest
     return _failed_if_skipped((yield))
 
 
-def _failed_if_skipped(report: Report) -> Report:
+def _failed_if_skipped[Report: (pytest.TestReport, pytest.CollectReport)](report: Report) -> Report:
     if report.skipped and isinstance(report.longrepr, tuple):  # an expected failure has a traceback instead
         file, line, reason = report.longrepr
         report.outcome = "failed"

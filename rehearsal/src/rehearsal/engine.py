@@ -312,7 +312,7 @@ def process(directory: LabDirectory, program: str) -> int | None:
             continue
         try:
             arguments = (entry / "cmdline").read_bytes().decode(errors="replace").split("\0")
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             continue  # it has just ended
         if Path(arguments[0]).name == program and configuration in arguments:
             return int(entry.name)

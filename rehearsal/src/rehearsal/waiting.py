@@ -10,14 +10,11 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import CancelledError, Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
-from typing import TypeVar
 
 from rehearsal.errors import LabError
 
-T = TypeVar("T")
 
-
-def until(probe: Callable[[], T | None], *, seconds: float, pause: float = 0.1) -> T:
+def until[T](probe: Callable[[], T | None], *, seconds: float, pause: float = 0.1) -> T:
     """Call `probe` every `pause` seconds until it returns a true value, and return that value.
 
     Raises TimeoutError after `seconds`.
@@ -37,14 +34,16 @@ def next_second() -> datetime:
     return second
 
 
-def concurrently(action: Callable[[T], object], items: Sequence[T]) -> None:
+def concurrently[T](action: Callable[[T], object], items: Sequence[T]) -> None:
     """Call `action` with each item, eight at a time. Raises the first error."""
     with ThreadPoolExecutor(max_workers=8) as pool:
         list(pool.map(action, items))
 
 
 @contextmanager
-def in_background(work: Callable[[Callable[[str], None]], T], progress: Callable[[str], None]) -> Iterator[Future[T]]:
+def in_background[T](
+    work: Callable[[Callable[[str], None]], T], progress: Callable[[str], None]
+) -> Iterator[Future[T]]:
     """Run `work` beside the `with` block, and wait for it at the end. Raises what `work` raises.
 
     `work` gets a function to report its stages. They reach `progress` only after the block has ended. If the block or

@@ -14,7 +14,7 @@ import uuid
 from collections.abc import Callable
 from pathlib import Path
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 import requests
 
@@ -22,7 +22,6 @@ from rehearsal.rpms import DOUBLES
 from rehearsal_support import programs
 
 Json = dict[str, Any]
-T = TypeVar("T")
 HAS_JVM = any(map(programs.real_command, ("marathon", "later_marathon")))
 TIMEOUT = 120.0 if HAS_JVM else 30.0  # seconds; a JVM starts slowly
 FIRST_PORT = 10000 + 2500 * int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
@@ -31,7 +30,7 @@ TASK_PORTS = FIRST_PORT + 2000
 _PORTS = itertools.cycle(random.sample(range(FIRST_PORT, TASK_PORTS), TASK_PORTS - FIRST_PORT))
 
 
-def eventually(probe: Callable[[], T | None], claim: str, seconds: float = TIMEOUT) -> T:
+def eventually[T](probe: Callable[[], T | None], claim: str, seconds: float = TIMEOUT) -> T:
     """Return the first true value of `probe`. Failed connections are ignored until `seconds` have passed."""
     deadline = time.monotonic() + seconds
     while True:

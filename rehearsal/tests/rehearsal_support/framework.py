@@ -89,7 +89,7 @@ class Framework:
             try:
                 length = self._response.readline()
                 record = self._response.read(int(length)) if length else b""
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 record = b""
             with self._arrived:
                 if record:

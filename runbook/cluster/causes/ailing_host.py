@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterable, Sequence
-from typing import TypeVar
 
 from runbook.cluster.causes.areas import Area
 from runbook.cluster.causes.deferring import read_or_defer
@@ -12,8 +11,6 @@ from runbook.cluster.causes.gaps import current_contacts, note
 from runbook.errors import RunbookError
 from runbook.hosts.facts import Fact, FactAnswer, HostFacts, Unknown
 from runbook.hosts.facts.fact import AnyFact
-
-T = TypeVar("T")
 
 
 class AilingHost(HostFacts):
@@ -27,7 +24,7 @@ class AilingHost(HostFacts):
         self._hung: dict[str, Unknown] = {}
         self._no_access: Unknown | None = None
 
-    def __getitem__(self, fact: Fact[T]) -> FactAnswer[T]:
+    def __getitem__[T](self, fact: Fact[T]) -> FactAnswer[T]:
         """Return the answer for a fact, and record in the running rule's `Contacts` whether the host gave one."""
         self.load([fact])
         answer = self._answers[fact]

@@ -64,7 +64,7 @@ def read_earlier_checks(directory: Path, site: str) -> Iterator[dict[str, Any]]:
             if CHAPTER.encode() not in (path / journal.NAME).read_bytes():
                 continue  # parsing the journal of a large rollout takes a second
             stored = record.history_of(path).stored
-        except (RecordError, OSError):
+        except RecordError, OSError:
             continue  # damaged records are reported by `runbook record verify`
         yield {name: value for (chapter, name), value in stored.items() if chapter == CHAPTER}
 

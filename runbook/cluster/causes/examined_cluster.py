@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from runbook.cluster.causes.ailing_host import AilingHost
 from runbook.cluster.causes.areas import AREA
@@ -20,7 +20,6 @@ from runbook.site import Role, Site
 if TYPE_CHECKING:
     from runbook.engine.hosts import Hosts
 
-T = TypeVar("T")
 
 PATIENCE = 5.0
 """Timeout in seconds for a login, a program or a daemon during an interactive diagnosis."""
@@ -67,11 +66,11 @@ class ExaminedCluster(Cluster):
     def note(self, role: Role, host: str, answer: object, *, is_hidden: bool = False) -> None:
         note(AREA[role], host, answer, Obstacle.HIDDEN_PORT if is_hidden else None)
 
-    def _new_answer(self, call: Callable[[], T], *, is_derived: bool) -> KeptAnswer[T]:
+    def _new_answer[T](self, call: Callable[[], T], *, is_derived: bool) -> KeptAnswer[T]:
         return _NotedAnswer(call, is_derived)
 
 
-class _NotedAnswer(KeptAnswer[T]):
+class _NotedAnswer[T](KeptAnswer[T]):
     """An answer that rules wait for together (`deferring`), and that adds its requests to those of each (`gaps`)."""
 
     def __init__(self, call: Callable[[], T], is_derived: bool) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypeAlias
+from typing import TYPE_CHECKING
 
 from runbook.cluster.causes.areas import Area
 from runbook.cluster.causes.cause import KnownCause
@@ -15,10 +15,10 @@ if TYPE_CHECKING:
     from runbook.views.findings import Finding
     from runbook.views.headroom import Gauge
 
-Judged: TypeAlias = "Iterable[Finding | Gauge]"
+type Judged = Iterable[Finding | Gauge]
 """What a rule yields. A gauge is a measured value with its limit, which the daily check draws."""
 
-ChapterGuard: TypeAlias = "Callable[[ExaminedCluster, Finding, str, bool], Finding]"
+type ChapterGuard = Callable[[ExaminedCluster, Finding, str, bool], Finding]
 """Returns a finding that offers an apply, without that command if the chapter would refuse it.
 
 It also gets the name of the host concerned, and whether the apply selects only that host. It reads as a rule does.

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from runbook._util.interactive import is_interactive, operator
 from runbook.engine.first_pass import require_fresh_facts
@@ -42,8 +42,6 @@ UPGRADE = "upgrade"
 """The gate for a change of the version of an installed package."""
 ROLLING = frozenset({"activate-foreign-flags", "change-setting", "drop-settings", UPGRADE})
 """The gates of restarts on one host at a time. If such a restart ends tasks, it has another gate as well."""
-
-Plan = TypeVar("Plan")
 
 
 @dataclass(frozen=True)
@@ -180,7 +178,9 @@ class Approval:
             **optional,
         )
 
-    def agree(self, mode: Mode, plan: Callable[[], Plan], requests: Callable[[Plan], Iterable[GateRequest]]) -> Plan:
+    def agree[Plan](
+        self, mode: Mode, plan: Callable[[], Plan], requests: Callable[[Plan], Iterable[GateRequest]]
+    ) -> Plan:
         """Call `plan`, get approval at the gates that `requests` returns for its result, and return the result.
 
         `plan` is called again after the answers, which may have taken long, and what differs then is asked again. In

@@ -7,18 +7,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from typing import TypeVar
 
 from runbook.errors import StepFailed
 
 ROUNDS = 5
 """How often a change is planned again before its plan counts as unsteady."""
 
-Plan = TypeVar("Plan")
-
 
 @contextmanager
-def cleared(
+def cleared[Plan](
     plan: Callable[[str], Plan],
     delays: Mapping[str, Callable[[Plan], bool]],
     subject: Callable[[], str],

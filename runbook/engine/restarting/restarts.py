@@ -116,7 +116,7 @@ class CallRestarts:
         daemon, state = run.daemons[restart.label], self.undo[run.host]
         try:
             observed = read_observation(daemon, run.read_for(daemon), state)
-        except (StepFailed, HostUnreachable):  # nothing is decided, and the host's steps report the cause
+        except StepFailed, HostUnreachable:  # nothing is decided, and the host's steps report the cause
             return
         is_new = observed.daemon.instance not in ("", restart.former.instance)
         is_healthy = is_new and self.health.holds_on(run.host)

@@ -66,7 +66,7 @@ def read(host: HostFacts) -> HostUndo | None:
                 "update the runbook",
             )
         state = from_builtins(data, HostUndo)
-    except (ValueError, LookupError, TypeError, RecursionError):  # the error's text may quote a secret
+    except ValueError, LookupError, TypeError, RecursionError:  # the error's text may quote a secret
         raise _build_damage_error(f"it is not a state file of format 1 or {FORMAT}") from None
     files = (*state.confirmed, *(kept for write in state.writes for kept in write.files))
     if not all(write.files for write in state.writes):

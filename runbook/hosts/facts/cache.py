@@ -11,19 +11,15 @@ import threading
 import time
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from runbook._util import concurrency
 from runbook.hosts.facts.fact import AnyFact, FactAnswer, Probe, Unknown
 
-Key = TypeVar("Key")
-Value = TypeVar("Value")
-Result = TypeVar("Result")
-
 Answers = Mapping[AnyFact, FactAnswer[Any]]
 
 
-class FactStore(Generic[Key, Value]):
+class FactStore[Key, Value]:
     """Answers by host and fact, each with the time of its reading in seconds since 1970. Any thread may use it."""
 
     def __init__(self) -> None:
@@ -135,7 +131,7 @@ class FactCache:
         finally:
             self._is_consulted = False
 
-    def confirmed(self, read: Callable[[], Result], is_well: Callable[[Result], bool]) -> Result:
+    def confirmed[Result](self, read: Callable[[], Result], is_well: Callable[[Result], bool]) -> Result:
         """Return the result of `read`. If it fails `is_well` and used cached facts, close the cache and read again.
 
         `read` may have compared an earlier reading with what a service answers now.

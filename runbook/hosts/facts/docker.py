@@ -11,7 +11,7 @@ import re
 from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Self, TypeVar
+from typing import Any, Self
 
 from runbook.hosts.facts.daemons import ProcessSearch
 from runbook.hosts.facts.fact import AnyFact, Fact, FactAnswer, Fetched, Found, Missing, Unknown
@@ -21,9 +21,6 @@ from runbook.hosts.facts.options import parse_options
 from runbook.hosts.facts.processes import ProcessDetails
 from runbook.secrets import mask
 from runbook.site.roles import ROLES
-
-T = TypeVar("T")
-Asked = TypeVar("Asked", bound=AnyFact)
 
 NOT_INSTALLED = "no docker"
 
@@ -94,7 +91,7 @@ def is_switched_on(host: HostFacts, name: str) -> bool:
     return daemon_json(host).get(name) is True
 
 
-class DockerFact(Fact[T]):
+class DockerFact[T](Fact[T]):
     """A fact that the program `docker` answers."""
 
     program = "Docker"
@@ -172,14 +169,14 @@ def _parse_insecure_registries(report: str) -> tuple[str, ...] | None:
     return tuple(match[2].split()) if match else None
 
 
-def _parse_client_error(asked: Sequence[T], values: Mapping[str, str]) -> dict[T, Unknown]:
+def _parse_client_error[T](asked: Sequence[T], values: Mapping[str, str]) -> dict[T, Unknown]:
     """Return `Unknown` for each fact if the client printed an error instead of the report, as from 19.03 on."""
     if "ERROR" not in values:
         return {}
     return dict.fromkeys(asked, Unknown(mask(values["ERROR"])))
 
 
-def inspected_objects(
+def inspected_objects[Asked: AnyFact, T](
     asked: Sequence[Asked], fetched: Fetched, details: Callable[[Mapping[str, Any]], T]
 ) -> dict[Asked, FactAnswer[T]]:
     """Return each fact's answer from `docker inspect`: `Found(details(object))` or Missing; none if unmentioned."""

@@ -16,19 +16,17 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields
-from typing import Any, ClassVar, Generic, Never, Self, TypeAlias, TypeVar
+from typing import Any, ClassVar, Never, Self
 
 from runbook.errors import HostUnreachable, RunbookError, StepFailed
 from runbook.secrets import mask
 
-T_co = TypeVar("T_co", covariant=True)
-
 
 @dataclass(frozen=True)
-class Found(Generic[T_co]):
+class Found[T]:
     """The thing exists, and this is its state."""
 
-    value: T_co
+    value: T
 
 
 @dataclass(frozen=True)
@@ -60,7 +58,7 @@ class Unknown:
         raise TypeError("an unknown fact is neither true nor false")
 
 
-FactAnswer: TypeAlias = Found[T_co] | Missing | Unknown
+type FactAnswer[T] = Found[T] | Missing | Unknown
 
 
 class FactUnknown(StepFailed):
@@ -91,7 +89,7 @@ class Fetched:
 
 
 @dataclass(frozen=True)
-class Fact(ABC, Generic[T_co]):
+class Fact[T](ABC):
     """A request for one piece of a host's state. Subclasses are frozen dataclasses: equal requests are fetched once.
 
     The facts of one class that are asked together share one run of `script`, which gets the `arguments` of all of them.
@@ -114,24 +112,24 @@ class Fact(ABC, Generic[T_co]):
 
     @classmethod
     @abstractmethod
-    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[T_co]]:
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[T]]:
         """Return the answers that the output proves. A fact that is left out is unknown, by `Fetched.failure`.
 
         ValueError and LookupError mean that the output is malformed, and make all of them unknown.
         """
 
 
-class SingleFact(Fact[T_co]):
+class SingleFact[T](Fact[T]):
     """A fact whose script answers only this one. Any exit status outside `statuses` makes it unknown."""
 
     statuses: ClassVar[tuple[int, ...]] = (0,)
 
     @abstractmethod
-    def read(self, fetched: Fetched) -> T_co | Missing | Unknown:
+    def read(self, fetched: Fetched) -> T | Missing | Unknown:
         """Return what the output proves. Raises ValueError or LookupError if it is malformed or incomplete."""
 
     @classmethod
-    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[T_co]]:
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[T]]:
         """Return the answer that `read` gives for the one fact; no answer if the exit status is not in `statuses`."""
         if fetched.status not in cls.statuses:
             return {}
@@ -162,4 +160,4 @@ class Probe(SingleFact[str]):
         return Unknown(cause, StepFailed(f"could not determine the current state: {cause}"))
 
 
-AnyFact: TypeAlias = Fact[Any]
+type AnyFact = Fact[Any]

@@ -7,17 +7,15 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from typing import ClassVar, Self, TypeVar
+from typing import ClassVar, Self
 
 from runbook.hosts.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact, Unknown
 from runbook.hosts.facts.host import HostFacts
 from runbook.hosts.facts.paths import FILE_SYSTEM, LAST, FoundPaths, HostFile, errors_of, find_script, is_gone
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True)
-class _PathFact(Fact[T]):
+class _PathFact[T](Fact[T]):
     """A fact about one path."""
 
     path: str

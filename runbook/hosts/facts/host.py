@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from runbook.hosts.facts.as_found import AsFound
 from runbook.hosts.facts.cache import KeptFacts
@@ -26,8 +26,6 @@ from runbook.hosts.facts.fact import (
     SingleFact,
     Unknown,
 )
-
-T = TypeVar("T")
 
 TIMED_OUT = (124, 137)
 """The exit statuses of timeout(1) after SIGTERM and after SIGKILL."""
@@ -77,7 +75,7 @@ class FactBatch:
             return dict.fromkeys(self.facts, self.hung)
         try:
             proven = self.kind.parse(self.facts, fetched)
-        except (ValueError, LookupError):  # the error's text may quote a secret
+        except ValueError, LookupError:  # the error's text may quote a secret
             if fetched.out.strip() and not (fetched.status or fetched.err):
                 return dict.fromkeys(self.facts, Unknown(f"the answer of {self.kind.program} is malformed"))
             proven = {}
@@ -124,13 +122,13 @@ class HostFacts:
         self._kept = kept
         self._answers: dict[AnyFact, FactAnswer[Any]] = {}
 
-    def __getitem__(self, fact: Fact[T]) -> FactAnswer[T]:
+    def __getitem__[T](self, fact: Fact[T]) -> FactAnswer[T]:
         """Return the answer to a fact, and fetch it first if this reading does not have it yet."""
         if fact not in self._answers:
             self.load([fact])
         return self._answers[fact]
 
-    def value(self, fact: Fact[T]) -> T | None:
+    def value[T](self, fact: Fact[T]) -> T | None:
         """Return the value of a fact, or None if it is missing. Raises FactUnknown, or the error of the connection."""
         match self[fact]:
             case Found(value):
@@ -140,7 +138,7 @@ class HostFacts:
             case Unknown(cause, error):
                 raise error or FactUnknown(fact.program, cause)
 
-    def need(self, fact: Fact[T]) -> T:
+    def need[T](self, fact: Fact[T]) -> T:
         """Return the value of a fact that must exist, such as the clock.
 
         Raises as `value` does, and FactUnknown if it is missing.
@@ -150,7 +148,7 @@ class HostFacts:
             raise FactUnknown(fact.program, f"{' '.join(fact.arguments) or 'it'} does not exist")
         return value
 
-    def existing(self, facts: Iterable[Fact[T]]) -> list[T]:
+    def existing[T](self, facts: Iterable[Fact[T]]) -> list[T]:
         """Fetch facts together, and return the values of those that are not missing. Raises what `value` raises."""
         facts = list(facts)
         self.load(facts)

@@ -66,6 +66,6 @@ def _is_port_alive(open_port: OpenPort, port: int, request: bytes) -> bool:
             connection.recv(1)
     except ConnectionError:
         return True
-    except (OSError, TunnelFailed):
+    except OSError, TunnelFailed:
         return False
     return True

@@ -105,7 +105,7 @@ def _measure_free_space(session: SshSession, paths: Sequence[str]) -> list[_Room
         return []
     try:
         transcript = session.execute([Piece("0", measure_script(paths))], time.monotonic() + _TIMEOUT)
-    except (BecomeFailed, HostUnreachable, StepFailed):
+    except BecomeFailed, HostUnreachable, StepFailed:
         return []
     rooms = []
     for *numbers, directory in re.findall(r"(?m)^(\d+) (\d+) (\d+) (\d+) (\d+) (.+)$", transcript.frames["0"].out):

@@ -44,7 +44,7 @@ class LoginKeys:
         if login.key is not None and _read_public_key(login.key) is None:
             self._load_private_key(login.key)
 
-    def keys(self) -> Generator[paramiko.PKey, None, None]:
+    def keys(self) -> Generator[paramiko.PKey]:
         """Yield the keys in the order in which they are offered. The agent can sign until the generator is closed."""
         with closing(_Agent(self._login.agent, self._timeout)) as agent:
             yield from self._list_keys(agent.get_keys())

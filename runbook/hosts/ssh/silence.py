@@ -165,7 +165,7 @@ def _read_silence(path: Path) -> Silence | None:
         if time.time() - path.stat().st_mtime > LIFETIME:
             return None
         return Silence(**json.loads(path.read_text()))
-    except (OSError, ValueError):  # there is none, or another process is writing it
+    except OSError, ValueError:  # there is none, or another process is writing it
         return None
 
 

@@ -69,7 +69,7 @@ _frames <&8 | _script 8<&-
 
 def read_stream(
     session: SshSession, script: str, label: str, *, total: int = 0, silence: float = SILENCE
-) -> Generator[bytes, None, None]:
+) -> Generator[bytes]:
     """Yield the standard output of a read-only script. Closing the generator closes the script's output.
 
     label: what is transferred, for progress and errors. total: the expected bytes, for progress.

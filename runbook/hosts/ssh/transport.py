@@ -87,7 +87,7 @@ def _unlocked(content: bytes, passphrase: str) -> paramiko.PKey | None:
     load = serialization.load_ssh_private_key if b"BEGIN OPENSSH" in content else serialization.load_pem_private_key
     try:
         loaded = load(content, passphrase.encode())
-    except (ValueError, InvalidTag):
+    except ValueError, InvalidTag:
         return None
     if isinstance(loaded, ec.EllipticCurvePrivateKey):
         return paramiko.ECDSAKey(vals=(loaded, loaded.public_key()))
@@ -166,10 +166,10 @@ class Transport(paramiko.Transport):
     the work on all hosts.
     """
 
-    # paramiko 4 includes ssh-rsa, paramiko 5 does not. For host keys it stays the last choice.
+    # paramiko lacks ssh-rsa. For host keys it stays the last choice.
     _key_info: ClassVar = {**_PARAMIKO._key_info, "ssh-rsa": RsaKey, f"ssh-rsa{CERTIFICATE}": RsaKey}
-    _preferred_keys = (*dict.fromkeys((*_PARAMIKO._preferred_keys, "ssh-rsa")),)
-    _preferred_pubkeys = (*dict.fromkeys((*_PARAMIKO._preferred_pubkeys, "ssh-rsa")),)
+    _preferred_keys = (*_PARAMIKO._preferred_keys, "ssh-rsa")
+    _preferred_pubkeys = (*_PARAMIKO._preferred_pubkeys, "ssh-rsa")
 
     farewell = ""
     """The reason that the server gave for a disconnect, or for which it was given up."""

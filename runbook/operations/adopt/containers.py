@@ -68,7 +68,8 @@ def _build_registry_section(
     for container, settings in registries:
         tls = bool(settings.value("http", "tls", "certificate"))
         port = str(settings.value("http", "addr")).rpartition(":")[2]
-        parameters = _describe_container(container, int(port) if port.isdecimal() else 5000) | {
+        parameters = _describe_container(container, int(port) if port.isdecimal() else 5000)
+        parameters |= {
             "data_dir": settings.directory,
             "delete_enabled": settings.deletes,
             "security": "tls" if tls else "insecure",

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import Any, TypeVar
+from typing import Any
 
 from pydantic import BaseModel
 
@@ -22,7 +22,6 @@ from runbook.site.overrides import OVERRIDABLE, marathon_packaging
 from runbook.site.schema import SiteParameters
 from runbook.views.findings import Finding, Severity
 
-Value = TypeVar("Value")
 Section = dict[str, Any]
 Location = tuple[str | int, ...]
 
@@ -175,7 +174,7 @@ class Draft:
         entry: Section = next(entry for entry in self.data["hosts"] if entry["name"] == host)
         return entry
 
-    def common(self, name: str, values: Mapping[str, Value]) -> Value | None:
+    def common[Value](self, name: str, values: Mapping[str, Value]) -> Value | None:
         """Return a parameter's most common value. A host with another value overrides it, or else becomes read-only.
 
         `values` maps host names to values, as a parameter file has them. Returns None if it is empty.
@@ -210,7 +209,7 @@ class Draft:
         return sorted({name for daemon in daemons for name in daemon.drop_ins} - waiting)
 
 
-def most_common(values: Sequence[Value]) -> Value | None:
+def most_common[Value](values: Sequence[Value]) -> Value | None:
     """Return the first of the most common values; None if there is none."""
     return Counter(values).most_common(1)[0][0] if values else None
 

@@ -121,7 +121,7 @@ def _list_child_paths(zookeeper: KazooClient, path: str) -> list[str]:
     """Return the full paths of a znode's children; [] if it is missing or may not be read."""
     try:
         return [f"{path}/{name}" for name in zookeeper.get_children(path or "/")]
-    except (NoAuthError, NoNodeError):  # those of other applications
+    except NoAuthError, NoNodeError:  # those of other applications
         return []
 
 

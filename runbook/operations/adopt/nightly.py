@@ -140,7 +140,7 @@ def _read_existing_key(path: Path) -> Any:
     try:
         (line,) = re.findall(r"(?m)^AGE-SECRET-KEY-\w+", path.read_text(encoding="utf-8"))
         return pyrage.x25519.Identity.from_str(line)
-    except (OSError, ValueError, pyrage.IdentityError):
+    except OSError, ValueError, pyrage.IdentityError:
         hint = "move it away, and keep it: earlier backups may need it"
         raise RunbookError(f"{path}: cannot be read, or does not contain exactly one age key", hint) from None
 

@@ -11,13 +11,14 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
-from typing import Any, TypeVar
+from typing import Any
 
 from runbook.engine.hosts import Hosts
 from runbook.errors import AuthenticationRefused, StepFailed
 from runbook.hosts.facts import Found, HostFacts, Unknown
 from runbook.hosts.facts.daemons import ProcessSearch
 from runbook.hosts.facts.docker import DAEMON_NAMES, DAEMON_WORD, UNIT, daemon_json
+from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileDigest, matching_files, text_of
 from runbook.hosts.facts.listeners import ListeningSockets
 from runbook.hosts.facts.packages import InstalledPackage, RpmFile
@@ -51,8 +52,6 @@ from runbook.services.versions.inventory import has_cgroup_v2
 from runbook.site import Role, Site
 from runbook.site.roles import CLUSTER_ROLES, ROLES
 from runbook.steps.installing import from_packages
-
-Part = TypeVar("Part")
 
 PACKAGES = ("mesos", "marathon")
 """The packages whose versions are read, besides that of Docker."""
@@ -231,13 +230,13 @@ class HostSurvey:
     @classmethod
     def read(cls, site: Site, login: str, host: HostFacts) -> HostSurvey:
         """Read a host. `site` is preliminary. Raises errors of the connection, and StepFailed if it shows nothing."""
-        first = [Platform(), ListeningSockets(), Processes(), *map(InstalledPackage, PACKAGES)]
+        first: list[AnyFact] = [Platform(), ListeningSockets(), Processes(), *map(InstalledPackage, PACKAGES)]
         host.load([*MACHINE_FACTS, *first, *(Unit(facts.unit) for facts in ROLES.values() if facts.package)])
         if isinstance(host[Processes()], Unknown):
             host.need(Uname())
         unread: dict[str, str] = {}
 
-        def part(name: str, read: Callable[[HostFacts], Part], otherwise: Part) -> Part:
+        def part[Part](name: str, read: Callable[[HostFacts], Part], otherwise: Part) -> Part:
             try:
                 return read(host)
             except StepFailed as error:

@@ -94,7 +94,7 @@ def list_script(paths: str, excluded: Iterable[str] = ()) -> str:
 
 
 def counted(
-    read: Callable[[], Generator[bytes, None, None]],
+    read: Callable[[], Generator[bytes]],
     name: str,
     observe: Callable[[tarfile.TarInfo], None] = lambda member: None,
 ) -> Iterator[bytes]:

@@ -6,7 +6,6 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
-from typing import TypeVar
 
 from runbook._util.wording import size
 from runbook.hosts.facts import HostFacts
@@ -18,8 +17,6 @@ from runbook.hosts.facts.paths import HostFile
 from runbook.operations.backup.archives import is_log
 from runbook.site import Site
 from runbook.steps.installing import from_packages
-
-Content = TypeVar("Content")
 
 LARGEST_TARGET = 16 << 20
 """Bytes up to which the target of a link counts as configuration. A link may also lead to logs or data."""
@@ -116,7 +113,7 @@ def _hides_its_files(directory: HostFile) -> bool:
     return not directory.mode & 0o001
 
 
-def follow_links(
+def follow_links[Content](
     files: Mapping[PurePosixPath, Content], targets: Mapping[str, str], roots: Collection[str]
 ) -> tuple[dict[PurePosixPath, Content], dict[PurePosixPath, str]]:
     """Return the files as a daemon sees them: each link of `targets` below `roots` is replaced by its target.

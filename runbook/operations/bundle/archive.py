@@ -44,7 +44,7 @@ class Member:
         return cls(name, sha256(content), len(content), lambda: [content])
 
 
-def chunks_of(*paths: Path) -> Generator[bytes, None, None]:
+def chunks_of(*paths: Path) -> Generator[bytes]:
     """Yield the contents of files. Raises BackupError."""
     for path in paths:
         try:

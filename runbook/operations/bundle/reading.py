@@ -27,7 +27,7 @@ from runbook.store import Backup
 
 _LARGEST_LIST = 1 << 26
 
-Files = Generator[tuple[str, Iterable[bytes]], None, None]
+Files = Generator[tuple[str, Iterable[bytes]]]
 """Names and contents. A content must be read before the next is asked for."""
 
 

@@ -47,7 +47,7 @@ def _describe_secrets(member: Member) -> list[str]:
             return [
                 f"a secret in {place}" for place in _find_secret_places(_parse_json_or_yaml(b"".join(member.chunks())))
             ]
-    except (ValueError, EOFError, yaml.YAMLError, tarfile.TarError, zlib.error):
+    except ValueError, EOFError, yaml.YAMLError, tarfile.TarError, zlib.error:
         return ["a file that cannot be searched for secrets"]
     return []
 

@@ -12,7 +12,7 @@ from runbook._util.stdio import print_note
 from runbook._util.wording import first, plural, size
 from runbook.errors import NotFound, ParameterError, RunbookError
 from runbook.events import Note, emit_note
-from runbook.run.chapter import Arguments, Chapter, ChapterT, Result
+from runbook.run.chapter import Chapter
 from runbook.run.open_chapter.calls import read_once
 from runbook.secrets import mask
 from runbook.site.arguments import NOTEBOOK
@@ -33,7 +33,7 @@ _MOST_KB = 10_000
 _MOST_WARNINGS = 5
 
 
-def _also_when_closed(
+def _also_when_closed[ChapterT: Chapter, **Arguments, Result](
     method: Callable[Concatenate[ChapterT, Arguments], Result],
 ) -> Callable[Concatenate[ChapterT, Arguments], Result]:
     """Let a method work like a `show_` section if its chapter is not open: on connections of its own, unrecorded."""

@@ -30,7 +30,7 @@ from runbook.services.marathon.definitions import App
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import named_tasks
 from runbook.site import Site
-from runbook.steps.api import ApiStep, ChangeDeclined, State
+from runbook.steps.api import ApiStep, ChangeDeclined
 
 CANCELLED = 30.0
 """Seconds that Marathon may take to cancel a deployment that is rolled back."""
@@ -39,7 +39,7 @@ ENDED = 30.0
 
 
 @dataclass(frozen=True)
-class _BoardStep(ApiStep[Marathon, State]):
+class _BoardStep[State](ApiStep[Marathon, State]):
     """An action on an app or a deployment of `site`."""
 
     service = "marathon"

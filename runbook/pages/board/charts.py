@@ -65,7 +65,8 @@ def sample_progress(
     last = {app: (running, wanted) for _, app, running, wanted in earlier}
     listed = list(map(MarathonApp.of, apps))
     deploying = {app.id for app in listed if app.deployments}
-    counts = dict.fromkeys(last, (0, 0)) | {app.id: (app.running, app.instances) for app in listed}
+    counts: dict[str, tuple[int, int]] = dict.fromkeys(last, (0, 0))
+    counts |= {app.id: (app.running, app.instances) for app in listed}
     return [(now, app, *count) for app, count in counts.items() if app in deploying or last.get(app, count) != count]
 
 

@@ -11,12 +11,9 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from typing import Generic, TypeVar
 
 from runbook.errors import RunbookError
 from runbook.pages.workers import Superseded, explained
-
-Data = TypeVar("Data")
 
 LONGEST_PAUSE = 15.0
 """Maximum number of seconds between two attempts after errors. Longer pauses would hide the end of an election."""
@@ -27,7 +24,7 @@ PROBE_INTERVAL = 5.0
 
 
 @dataclass(frozen=True)
-class Reading(Generic[Data]):
+class Reading[Data]:
     """The last data of a source, when it was read, and the error since then. Times are seconds since 1970."""
 
     data: Data | None = None
@@ -44,10 +41,10 @@ class Reading(Generic[Data]):
         return None if self.read_at is None else max(0.0, now - self.read_at)
 
 
-Publish = Callable[[Data], None]
+type Publish[Data] = Callable[[Data], None]
 
 
-class Source(Generic[Data]):
+class Source[Data]:
     """Reads one system every `interval` seconds in its own thread.
 
     `read` is called with a function that publishes data, which it may call more than once; a stream publishes for as

@@ -141,7 +141,7 @@ class DataTable(anywidget.AnyWidget):
         self._start = min(max(0, self._start), last)
         visible = self._matching[self._start : self._start + ROWS]
         self.view = {
-            "rows": [[str(row[0]), [*map(self._format_cell, self._columns, row[1:])]] for row in visible],
+            "rows": [[str(row[0]), [*map(self._format_cell, self._columns, row[1:], strict=True)]] for row in visible],
             "start": self._start,
             "size": ROWS,
             "total": len(self._matching),

@@ -113,7 +113,7 @@ def _import_sections(name: str) -> Methods:
         sys.path.append(os.getcwd())
     try:
         kind = pkgutil.resolve_name(name)
-    except (ImportError, AttributeError, ValueError):
+    except ImportError, AttributeError, ValueError:
         return {}
     finally:
         sys.path[:] = path
@@ -140,7 +140,7 @@ def _build_numbering(method: Callable[..., Any]) -> Callable[[ast.Call], str | N
             bound = inspect.signature(method).bind(None, *map(value, call.args), **keywords)
             bound.apply_defaults()
             return str(number(**dict(list(bound.arguments.items())[1:])))
-        except (RunbookError, OSError, LookupError, TypeError, ValueError):  # known only when the notebook runs
+        except RunbookError, OSError, LookupError, TypeError, ValueError:  # known only when the notebook runs
             return None
 
     return number_of

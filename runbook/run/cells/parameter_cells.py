@@ -85,7 +85,7 @@ def list_assigned(source: str) -> set[str]:
     """Return the names that a cell assigns anywhere; none if it is no valid Python."""
     try:
         nodes = ast.walk(ast.parse(source))
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return set()
     return {node.id for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Store)}
 
@@ -94,7 +94,7 @@ def list_constants(source: str) -> set[str]:
     """Return the names that a cell assigns, if it does nothing else and calls nothing; otherwise an empty set."""
     try:
         tree = ast.parse(source)
-    except (SyntaxError, ValueError):
+    except SyntaxError, ValueError:
         return set()
     assigned = assignments(tree.body)
     if len(assigned) < len(tree.body) or any(isinstance(node, ast.Call) for node in ast.walk(tree)):

@@ -258,13 +258,12 @@ def serve(control: socket.socket, preloaded: Sequence[str] = ()) -> Request | No
         to_preload.append(_preload_rules)
     with _watch_child_exits() as ended:
         while True:
-            ready, _, _ = select.select([control, ended], [], [], 0 if to_preload else None)
+            ready, _, _ = select.select([control.fileno(), ended], [], [], 0 if to_preload else None)
             if ended in ready:
                 os.read(ended, 4096)
                 _reap_kernels(running)
-            if control in ready and not (
-                running and to_preload
-            ):  # a kernel for a later chapter can wait for the imports
+            can_wait = running and to_preload  # a kernel for a later chapter can wait for the imports
+            if control.fileno() in ready and not can_wait:
                 message, descriptors, _, _ = socket.recv_fds(control, 1, 3)
                 if not message:
                     return None

@@ -7,7 +7,7 @@ import threading
 import time
 from contextvars import copy_context
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Self
 
 from IPython.display import display
 
@@ -23,8 +23,6 @@ from runbook.run.live.state import LiveState
 
 INTERVAL = 0.25
 """Seconds between two updates. A section that ends sooner is not shown live."""
-
-Result = TypeVar("Result")
 
 
 class _CellOutput:
@@ -64,7 +62,7 @@ class LiveView:
         self._results: list[object] = []
         self._ended = threading.Event()
 
-    def returns(self, result: Result) -> Result:
+    def returns[Result](self, result: Result) -> Result:
         """Remember and return the section's result. The notebook displays it, so this view does not repeat it."""
         self._results.append(result)
         return result

@@ -42,7 +42,7 @@ class Holder:
         """Return the holder from the content of a lock (see `data`); None if no holder has been written yet."""
         try:
             return cls(**json.loads(data))
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             return None
 
     def data(self) -> str:

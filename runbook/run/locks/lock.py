@@ -79,7 +79,7 @@ def is_inherited(site: Site) -> bool:
     try:
         inherited = json.loads(os.environ[VARIABLE])
         holder, directory = Holder.of(inherited["holder"]), Path(inherited["directory"])
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return False
     if holder is None or not holder.running:
         return False

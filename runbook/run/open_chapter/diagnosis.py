@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, TypeVar, cast
+from typing import TYPE_CHECKING, cast
 
 from IPython.display import display
 
@@ -23,8 +23,6 @@ if TYPE_CHECKING:
     from runbook.run.chapter import Chapter
     from runbook.views.findings import Finding, Findings
 
-Result = TypeVar("Result")
-
 
 class SectionDiagnosis:
     """Asks a chapter for the causes of its failures.
@@ -39,7 +37,7 @@ class SectionDiagnosis:
         self._has_found_problem = False
         self._has_reported_silence = False
 
-    def call(self, section: str, method: Callable[[], Result]) -> Result:
+    def call[Result](self, section: str, method: Callable[[], Result]) -> Result:
         """Return `method()`. If a step or check fails, diagnose it, display the causes, and raise the error with them.
 
         In `verify` mode, failed steps raise nothing: the results of all hosts are returned.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from IPython.display import clear_output
 
@@ -16,8 +16,6 @@ from runbook.run.supervision import Terms
 
 if TYPE_CHECKING:
     from runbook.run.chapter import Chapter
-
-Result = TypeVar("Result")
 
 
 class FactKeeping:
@@ -48,7 +46,7 @@ class FactKeeping:
 
             fetch_reads(self._chapter.hosts().selected(), self._chapter.expected_reads)
 
-    def call(self, method: Callable[[], Result]) -> Result:
+    def call[Result](self, method: Callable[[], Result]) -> Result:
         """Call `method`, and return its result. An apply first tries it on the shared facts (`first_pass.py`)."""
         if self._shared is None or not self._chapter.may_act:
             return method()

@@ -96,7 +96,7 @@ def find_problems(sites: Iterable[Site], notebooks: Path) -> set[Problem]:
                 chapters.append(kind)
         except ParameterError as error:
             problems.update(error.problems)
-        except (OSError, ValueError, LookupError, TypeError, AttributeError, ValidationError):
+        except OSError, ValueError, LookupError, TypeError, AttributeError, ValidationError:
             continue  # the notebook itself is damaged, which `validation` reports
     for site in sites:
         for kind in kinds:

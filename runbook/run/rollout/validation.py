@@ -170,7 +170,7 @@ def _find_step_faults(kind: Any, call: ast.Call) -> Iterator[Fault]:
     try:
         values = [ast.literal_eval(value) for value in call.args]
         named = {keyword.arg: ast.literal_eval(keyword.value) for keyword in call.keywords}
-    except (ValueError, TypeError):  # known only when the notebook runs
+    except ValueError, TypeError:  # known only when the notebook runs
         return
     try:
         kind(*values, **named.pop(None, {}), **{str(name): value for name, value in named.items()})

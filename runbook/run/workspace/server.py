@@ -105,7 +105,7 @@ def _create_server(config: Mapping[str, Any], directory: Path, modules: Path) ->
     from traitlets.config import Config
 
     LabApp.serverapp_config = {"jpserver_extensions": dict(settings.EXTENSIONS)}
-    return LabApp.initialize_server([], config=Config(config))
+    return LabApp.initialize_server([], config=Config(config))  # type: ignore[no-untyped-call]
 
 
 @contextmanager

@@ -43,7 +43,7 @@ class ChapterState:
         try:
             cells = json.loads(files.read(self.path))["cells"]
             heading = next(line for cell in cells for line in "".join(cell["source"]).splitlines())
-        except (LookupError, TypeError, ValueError, StopIteration):
+        except LookupError, TypeError, ValueError, StopIteration:
             heading = ""
         return heading.removeprefix("# ") if heading.startswith("# ") else self.path.stem
 

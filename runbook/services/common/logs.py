@@ -10,6 +10,8 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+lazy import pandas as pd
+
 from runbook.engine.hosts import Hosts
 from runbook.hosts.facts import Found, HostFacts, Unknown
 from runbook.hosts.facts.files import LinkStatus, PathStatus
@@ -21,7 +23,6 @@ from runbook.services.common.daemon.directories import DaemonDirectories
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.typed_table import whole_numbers
 from runbook.views.cells import TIME, Cell, time_cell
-from runbook.views.frames import pd
 from runbook.views.tables import Table
 
 LogDirectory = str | DaemonDirectories

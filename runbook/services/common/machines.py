@@ -12,6 +12,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from runbook.hosts.facts import FactUnknown, HostFacts
+from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileText
 from runbook.hosts.facts.names import Interfaces, resolved_names
 from runbook.hosts.facts.system import BOOT_ID, Uname
@@ -20,7 +21,7 @@ _HOST_KEYS = (FileText(f"/etc/ssh/ssh_host_{kind}_key.pub") for kind in ("rsa", 
 _IDENTITY = (FileText("/etc/machine-id"), BOOT_ID, *_HOST_KEYS)
 _BRIDGE = re.compile(r"docker|virbr|br-[0-9a-f]+$")
 
-MACHINE_FACTS = (Uname(), Interfaces(), *_IDENTITY)
+MACHINE_FACTS: tuple[AnyFact, ...] = (Uname(), Interfaces(), *_IDENTITY)
 """The facts with which `MachineReport.read` begins."""
 
 

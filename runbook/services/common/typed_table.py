@@ -6,8 +6,10 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
+lazy import numpy as np
+lazy import pandas as pd
+
 from runbook.views.cells import SPAN, TIME
-from runbook.views.frames import np, pd
 
 Schema = Mapping[str, str]
 """The type of each column by its name."""

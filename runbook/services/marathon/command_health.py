@@ -32,7 +32,7 @@ def health_in_mesos(site: Site) -> dict[str, bool]:
     """
     try:
         state = leader_state(Cluster(site))
-    except (SecretError, ServiceError):
+    except SecretError, ServiceError:
         return {}
     disconnected = {slave.id for slave in state.slaves if not slave.is_connected}
     running = (task for task in state.all_tasks if task.state == "TASK_RUNNING" and task.slave_id not in disconnected)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import replace
-from typing import TypeVar
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
@@ -34,8 +33,6 @@ from runbook.services.mesos.slave.sandbox import TaskOutput, read_output
 from runbook.site import Site
 from runbook.site.app_chapters import is_demonstration, own_apps
 from runbook.site.secret_files import directory_of
-
-T = TypeVar("T")
 
 LOG_BYTES = 32_768
 """How much of the end of a task's output is read by default."""
@@ -156,7 +153,7 @@ def known_tasks(cluster: Cluster, *slaves: str) -> tuple[list[KnownTask], dict[s
     """
     silent: dict[str, ServiceError] = {}
 
-    def ask(who: str, question: Callable[[Cluster], T]) -> T | None:
+    def ask[T](who: str, question: Callable[[Cluster], T]) -> T | None:
         try:
             return question(cluster)
         except ServiceError as error:

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
+lazy import pandas as pd
+
 from runbook._util.wording import plural
 from runbook.cluster.cluster import Cluster
 from runbook.errors import NotFound
@@ -19,7 +21,6 @@ from runbook.services.marathon.questions import listed_tasks
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
 from runbook.views.cells import TIME, flag_cell, to_cells
-from runbook.views.frames import pd
 from runbook.views.tables import Table
 
 Task = Mapping[str, Any]

@@ -14,6 +14,8 @@ from dataclasses import dataclass, field, replace
 from enum import IntEnum, auto
 from functools import cached_property
 
+lazy import pandas as pd
+
 from runbook._util.wording import plural
 from runbook.engine.checks import CheckOutcome
 from runbook.errors import EndpointUnreachable, RunbookError, TunnelFailed
@@ -30,7 +32,6 @@ from runbook.services.mesos.flags import MASTER, directories, replicated_log
 from runbook.site import HostParameters, Site
 from runbook.views.cells import NO_SPAN, NO_TIME, flag_cell, span_cell, time_cell
 from runbook.views.findings import Finding, Severity, list_blamed
-from runbook.views.frames import pd
 from runbook.views.tables import Table
 
 _UNKNOWN = (

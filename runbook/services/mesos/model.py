@@ -14,7 +14,7 @@ from __future__ import annotations
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cached_property, lru_cache
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 from msgspec.structs import force_setattr
@@ -25,8 +25,6 @@ from runbook.services.common.http.client import Answer
 from runbook.services.mesos.resources import show
 from runbook.site.ports import PortRanges
 from runbook.site.resources import scalar
-
-T = TypeVar("T")
 
 FAILED = frozenset(f"TASK_{state}" for state in ("FAILED", "LOST", "ERROR", "DROPPED", "GONE"))
 """The task states that mean a failure, after which the framework starts a replacement."""
@@ -290,15 +288,12 @@ class AllTasks(EndedTasks, frozen=True):
     tasks: list[TaskRecord] = []
 
 
-Executor = TypeVar("Executor", bound=EndedTasks)
-
-
-class _SlaveFramework(msgspec.Struct, Generic[Executor], frozen=True):
+class _SlaveFramework[Executor: EndedTasks](msgspec.Struct, frozen=True):
     executors: list[Executor] = []
     completed_executors: list[Executor] = []
 
 
-class SlaveState(msgspec.Struct, Generic[Executor], frozen=True):
+class SlaveState[Executor: EndedTasks](msgspec.Struct, frozen=True):
     """What a slave remembers: the last 150 ended executors of each framework, even after the leader has changed."""
 
     frameworks: list[_SlaveFramework[Executor]]
@@ -336,13 +331,13 @@ class ExecutorUse(msgspec.Struct, frozen=True, gc=False):
     statistics: ResourceUse
 
 
-def decode_answer(answer: Answer, kind: type[T]) -> T:
+def decode_answer[T](answer: Answer, kind: type[T]) -> T:
     """Decode an answer as one of these types, or a list of them. Raises UnexpectedAnswer if it is not from Mesos."""
     decoder = _build_decoder(kind)
     try:
         try:
             return decoder.decode(answer.body)
-        except (msgspec.DecodeError, UnicodeError):  # the slow way is rarely needed
+        except msgspec.DecodeError, UnicodeError:  # the slow way is rarely needed
             return decoder.decode(msgspec.json.encode(_sanitize_json(answer.json())))
     except msgspec.MsgspecError as error:
         raise UnexpectedAnswer(
@@ -374,5 +369,5 @@ def _decode_field(field: msgspec.Raw) -> Mapping[str, Any]:
 _ports = lru_cache(maxsize=4096)(PortRanges.of_mesos)
 
 
-def _build_decoder(kind: type[T]) -> msgspec.json.Decoder[T]:
+def _build_decoder[T](kind: type[T]) -> msgspec.json.Decoder[T]:
     return msgspec.json.Decoder(kind, dec_hook=lambda _, text: _ports(text))

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
 
 from runbook._util.concurrency import run_concurrently
 from runbook.cluster.cluster import Cluster, question
@@ -21,8 +20,6 @@ from runbook.services.mesos.ensemble import MasterEnsemble, find_process_and_rep
 from runbook.services.mesos.host_names import names_of_slaves
 from runbook.services.mesos.model import ClusterState, ExecutorUse, TaskRecord
 from runbook.services.mesos.registrations import Registrations, list_announced_addresses
-
-T = TypeVar("T")
 
 _HURRIED = 5.0
 """Seconds for which a diagnosis waits for a session with ZooKeeper."""
@@ -127,7 +124,7 @@ def slave_statistics(cluster: Cluster, *hosts: str) -> dict[str, list[ExecutorUs
     return _ask_slaves(cluster, hosts, MesosSlave.statistics)
 
 
-def _ask_slaves(
+def _ask_slaves[T](
     cluster: Cluster, names: Collection[str], ask: Callable[[MesosSlave], T]
 ) -> dict[str, T | ServiceError]:
     hosts = {host.name: host for host in cluster.site.hosts}

@@ -11,6 +11,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
+lazy import pandas as pd
+
 from runbook._util.wording import plural
 from runbook.engine.checks import CheckOutcome
 from runbook.errors import RunbookError
@@ -23,7 +25,6 @@ from runbook.services.mesos.model import ClusterState, SlaveRecord
 from runbook.services.mesos.tables import attributes_text
 from runbook.site import Role, Site
 from runbook.views.cells import NO_COUNT, NO_TIME, time_cell
-from runbook.views.frames import pd
 from runbook.views.tables import Table
 
 

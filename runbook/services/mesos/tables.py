@@ -15,13 +15,14 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 import msgspec
+lazy import numpy as np
+lazy import pandas as pd
 
 from runbook.services.common.typed_table import Schema, typed_table
 from runbook.services.mesos.client import State
 from runbook.services.mesos.model import SCALARS, ClusterState, FrameworkRecord, MesosAmounts, SlaveRecord
 from runbook.site.resources import scalar
 from runbook.views.cells import TIME
-from runbook.views.frames import np, pd
 
 SLAVES: Schema = {
     "id": "string",

@@ -125,5 +125,5 @@ class ClientNames:
             return []
         try:
             return listed_tasks(Cluster(self._site))
-        except (ServiceError, SecretError):
+        except ServiceError, SecretError:
             return []

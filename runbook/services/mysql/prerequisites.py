@@ -12,7 +12,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
 
 import pandas as pd
 
@@ -36,8 +35,6 @@ from runbook.services.mysql.places import DataPlace, DataPlaces, directories_of
 from runbook.services.mysql.steps import data_host, mysql_app, slave_hostname
 from runbook.site import MYSQL_DOES_NOT_START, Site
 from runbook.views.findings import Finding, Severity
-
-T = TypeVar("T")
 
 COMFORTABLE = 512
 """Memory in MB that the server's defaults need: a buffer pool of 128 MB, the performance schema, its threads."""
@@ -63,7 +60,7 @@ class _Unanswered(Exception):
     """A prerequisite cannot be checked because a service does not answer."""
 
 
-def _require_answer(value: T | None, service: str) -> T:
+def _require_answer[T](value: T | None, service: str) -> T:
     if value is None:
         raise _Unanswered(service)
     return value

@@ -17,7 +17,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TypeVar
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
@@ -32,8 +31,6 @@ from runbook.site import Site
 CHAIN_LENGTH = 8
 """Maximum number of certificates in the chain from the registry's certificate to its CA."""
 _SERVER = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
-
-Extension = TypeVar("Extension", bound=x509.ExtensionType)
 
 
 @dataclass(frozen=True)
@@ -146,7 +143,9 @@ def _find_key_problems(content: bytes, file: Path, certificate: x509.Certificate
         yield "key", "belongs to another certificate", "use the key with which registry.tls.certificate was created"
 
 
-def _find_extension(certificate: x509.Certificate, kind: type[Extension]) -> Extension | None:
+def _find_extension[Extension: x509.ExtensionType](
+    certificate: x509.Certificate, kind: type[Extension]
+) -> Extension | None:
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:
@@ -200,6 +199,6 @@ def _has_signed(authority: x509.Certificate, certificate: x509.Certificate) -> b
         return False
     try:
         certificate.verify_directly_issued_by(authority)
-    except (ValueError, TypeError, InvalidSignature):
+    except ValueError, TypeError, InvalidSignature:
         return False
     return True

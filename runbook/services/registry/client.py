@@ -28,7 +28,7 @@ from concurrent.futures import Future
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Generic, NoReturn, Protocol, TypeVar
+from typing import Any, NoReturn, Protocol
 from urllib.parse import urlencode, urljoin, urlsplit
 
 from requests.utils import parse_header_links
@@ -71,9 +71,6 @@ _ANSWERS_TO_OPTIONS = frozenset(range(200, 600)) - {401}  # 401 asks for the cre
 _GROWTH = 10  # the factor by which a full page of the catalog is enlarged
 _CONFIG_SIZE = 8 << 20  # bytes; Docker accepts configurations of up to 4 MB
 _CACHE_SIZE = 20_000  # manifests, and configurations
-
-Item = TypeVar("Item")
-Result = TypeVar("Result")
 
 
 class ImageSource(Protocol):
@@ -161,7 +158,7 @@ class Registry(HttpClient):
         """
         try:
             answer = self._request("OPTIONS", "/v2/runbook/blobs/uploads/", expect=_ANSWERS_TO_OPTIONS)
-        except (CredentialsRefused, AccessDenied):  # a proxy may let anyone pull, and ask for a login for all else
+        except CredentialsRefused, AccessDenied:  # a proxy may let anyone pull, and ask for a login for all else
             return False
         allowed = {method.strip() for method in answer.headers.get("allow", "").split(",")}
         return answer.status == 200 and "GET" in allowed and "POST" not in allowed
@@ -334,7 +331,7 @@ class Registry(HttpClient):
         except NotFound:
             return None
 
-    def map(self, function: Callable[[Item], Result], items: Iterable[Item]) -> list[Result]:
+    def map[Item, Result](self, function: Callable[[Item], Result], items: Iterable[Item]) -> list[Result]:
         """Return `function(item)` for each item, in order, running up to CONNECTIONS calls at once.
 
         If calls raise, the remaining calls are cancelled and the first error is raised.
@@ -450,7 +447,7 @@ class Registry(HttpClient):
             method, path, lambda: self.endpoint.request(method, path, expect=expect, **content)
         )
 
-    def _send_with_login(self, method: str, path: str, send: Callable[[], Result]) -> Result:
+    def _send_with_login[Result](self, method: str, path: str, send: Callable[[], Result]) -> Result:
         """Send a request, and repeat it with credentials if the registry asks for them.
 
         Raises the specific errors of `registry_error`.
@@ -549,7 +546,7 @@ class Registry(HttpClient):
             ) from error
 
 
-class _Cache(Generic[Result]):
+class _Cache[Result]:
     """Cache of content by digest. If it is full, the oldest entry is dropped.
 
     If several threads ask for a digest at once, its content is fetched only once.

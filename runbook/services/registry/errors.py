@@ -140,7 +140,7 @@ def _parse_errors(answer: Answer) -> tuple[str, str]:
     """Return the first error code of an answer, and all of its errors in one line; empty if there are none."""
     try:
         errors = [error for error in json.loads(answer.body)["errors"] if isinstance(error, dict)]
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return "", ""
     return str(errors[0].get("code", "")) if errors else "", "; ".join(map(_format_error, errors))
 

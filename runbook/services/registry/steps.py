@@ -100,7 +100,9 @@ def container(site: Site, *, read_only: bool = False, gate: str | None = RECREAT
     environment: dict[str, str | Secret] = {DELETE_ENABLED: str(settings.delete_enabled).lower()}
     volumes = {settings.data_dir: STORAGE}
     if settings.security == "tls":
-        environment |= TLS | (USERS if settings.user is not None else {})
+        environment |= TLS
+        if settings.user is not None:
+            environment |= USERS
         volumes[FILES] = FILES
     if read_only:
         environment[READ_ONLY] = '{"enabled":true}'

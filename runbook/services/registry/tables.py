@@ -12,6 +12,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
+lazy import pandas as pd
+
 from runbook._util.wording import size
 from runbook.errors import DigestMismatch, NotFound, UnexpectedAnswer
 from runbook.services.common.typed_table import Schema, typed_table
@@ -19,7 +21,6 @@ from runbook.services.registry.client import Registry
 from runbook.services.registry.manifests import Descriptor, ImageConfig, Manifest
 from runbook.services.registry.names import ImageName
 from runbook.views.cells import SPAN, TIME, Cell, span_cell, time_cell, to_cells
-from runbook.views.frames import pd
 
 _DAMAGED = (NotFound, DigestMismatch, UnexpectedAnswer)
 """Errors that concern one image. Any other error means that the registry cannot be read."""

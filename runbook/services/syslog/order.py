@@ -217,7 +217,7 @@ def _compare_property(name: str, sign: str, value: str, program: str) -> bool | 
         return None
     try:
         return _COMPARISONS[sign](properties[name.lower()], value)
-    except (ValueError, re.error):
+    except ValueError, re.error:
         return None
 
 

@@ -9,6 +9,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
+lazy import pandas as pd
+
 from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition, check, unmet
@@ -20,7 +22,6 @@ from runbook.services.versions.routes import GUIDE, Hop, is_older, line, route
 from runbook.services.versions.table import CGROUP_V2, Component, Refusal, conflict, unsupported
 from runbook.site import Role, Site
 from runbook.steps.services import Guard, starts
-from runbook.views.frames import pd
 
 _BEFORE: dict[Role, tuple[Role, ...]] = {"mesos_slave": ("mesos_master",), "marathon": ("mesos_master", "mesos_slave")}
 """The roles that must have finished the upgrade of Mesos before a role takes its turn."""

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field, replace
 from enum import IntEnum
 
 from kazoo.protocol.states import ZnodeStat
+lazy import pandas as pd
 
 from runbook.engine.checks import CheckOutcome
 from runbook.errors import ServiceError
@@ -16,7 +17,6 @@ from runbook.services.zookeeper.client import ServerStats
 from runbook.services.zookeeper.config import VotingRule, ZooCfg
 from runbook.site import HostParameters
 from runbook.views.cells import NO_AMOUNT, NO_COUNT, count_cell
-from runbook.views.frames import pd
 from runbook.views.tables import Table
 
 EMPTY = 5

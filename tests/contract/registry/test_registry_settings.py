@@ -7,7 +7,6 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from types import SimpleNamespace
 
 import bcrypt
 import pytest
@@ -148,11 +147,8 @@ def test_the_ca_and_the_user_are_accepted(guarded: Guarded) -> None:
         assert list(client.repositories()) == []
 
 
-def test_python_3_13_accepts_certificates_without_key_identifiers(
-    guarded: Guarded, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Docker accepts the same certificates (tests/lab/test_registry.py). urllib3 is strict by the Python version."""
-    monkeypatch.setattr("urllib3.util.ssl_.sys", SimpleNamespace(version_info=(3, 13)))
+def test_the_client_accepts_certificates_without_key_identifiers(guarded: Guarded) -> None:
+    """Docker accepts the same certificates (tests/lab/test_registry.py)."""
     with pytest.raises(requests.exceptions.SSLError, match="Missing Authority Key Identifier"):
         requests.get(guarded.url, verify=str(guarded.ca), timeout=30)
     with Registry(guarded.url, auth=(OPERATOR, Secret(PASSWORD)), ca=guarded.ca) as client:

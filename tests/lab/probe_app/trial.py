@@ -7,7 +7,6 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 from rehearsal import Lab, image
 from rehearsal.archive import Entry, pack, tree
@@ -24,8 +23,6 @@ from tests.lab.kubernetes.cluster import Cluster
 from tests.lab.probe_app import definitions
 from tests.lab.probe_app.definitions import FILE_PORT, FILE_SERVER, FILES, IMAGE, PREFIX, UPDATED, Json
 from tests.lab.probe_app.platforms import Facts, OnCompose, OnKubernetes, OnMarathon, Platform
-
-T = TypeVar("T")
 
 DEADLINE = 400
 OFFERED_PORTS = range(8900, 9000)
@@ -136,7 +133,7 @@ class Trial:
             decisions["nodes"] = {self.marathon.tasks(f"/{PREFIX}files")[0]["host"]: self.cluster.workers[1]}
         return decisions
 
-    def _await(self, platform: str, claim: str, probe: Callable[[], T | None]) -> T:
+    def _await[T](self, platform: str, claim: str, probe: Callable[[], T | None]) -> T:
         try:
             return until(probe, seconds=DEADLINE, pause=1)
         except TimeoutError:

@@ -271,7 +271,7 @@ class SshServer:
         interface = _Interface(self, transport)
         try:
             transport.start_server(server=interface)
-        except (EOFError, paramiko.SSHException, OSError):
+        except EOFError, paramiko.SSHException, OSError:
             return
         accepted = []  # paramiko closes a channel that nothing refers to, even before its request arrives
         while transport.is_active():
@@ -394,7 +394,7 @@ class SshServer:
                         self.drop()
                         return
                     send(data)
-                except (EOFError, OSError):
+                except EOFError, OSError:
                     return  # the client has disconnected: the command gets SIGPIPE
 
 
@@ -416,7 +416,7 @@ def _copy(source: IO[bytes], send: Callable[[bytes], None], progress: _Progress)
             marks += len(_MARK.findall(data))
             try:
                 send(data)
-            except (EOFError, OSError):
+            except EOFError, OSError:
                 if marks >= progress.marks:
                     return
 
@@ -434,7 +434,7 @@ def _pump(receive: Callable[[int], bytes], send: Callable[[bytes], object], end:
         while data := receive(1 << 16):
             send(data)
         end()
-    except (EOFError, OSError):
+    except EOFError, OSError:
         return
 
 

@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from rehearsal import Node
 from rehearsal.waiting import until
-
-T = TypeVar("T")
 
 Ask = Callable[[Node, str], str]
 """Runs a script on a node and returns its output. See the fixture `ask`."""
@@ -17,6 +14,6 @@ PATIENCE = 240.0
 """Seconds. A wait ends as soon as its condition holds, so that only a fault takes as long."""
 
 
-def wait_for(condition: Callable[[], T | None]) -> T:
+def wait_for[T](condition: Callable[[], T | None]) -> T:
     """Wait until `condition` returns a true value, and return that. Raises TimeoutError after `PATIENCE`."""
     return until(condition, seconds=PATIENCE, pause=0.2)

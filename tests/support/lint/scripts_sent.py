@@ -457,6 +457,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "engine.hosts.Hosts.read.content": lambda: "cat -- /etc/x",
         "engine.hosts.Hosts.run_checked": ask(lambda hosts: Hosts.run_checked(hosts, ":")),
         "run.chapter.Chapter.run_command": lambda: ":",
+        "operations.own_notebook.Runbook.rolling.is_healthy": lambda: ":",
         "engine.hosts.Hosts.run": lambda: ":",
         "engine.hosts.Hosts.run_own": lambda: ":",
         "engine.hosts.Hosts.run_recorded": lambda: ":",
@@ -675,7 +676,7 @@ def kinds(base: type = FactStep) -> set[Any]:
 HOSTS_RUN = (
     r"(?!(?:asyncio|invocation|preflight|subprocess|running|action|api|step|switch|registry|web)\.)"
     r"(?!self\.(?:_client|dispatcher)\.|run\.|_Rollout\(|super\(\)\.)"
-    r"(?!(?:FleetAttempt|Invocation\.of|DeployedApp|ScaledApp|MovedTasks|AppImage)\().*\.run(_checked|_recorded)?"
+    r"(?!(?:FleetAttempt|Invocation\.of|DeployedApp|RetiredApp|ScaledApp|MovedTasks|AppImage)\().*\.run(_checked|_recorded)?"
 )
 """Calls of `Hosts.run`; other things in the package have a `run` as well."""
 

@@ -157,7 +157,7 @@ class Pusher:
     pushed: list[tuple[str, str]] = field(default_factory=list)  # repository and digest of each manifest
 
     def trust(self, ca: str) -> None:
-        """Trust the CA in this file as Docker does: without the strict checks of Python 3.13."""
+        """Trust the CA in this file as Docker does: without Python's strict checks."""
         adapter = HTTPAdapter()
         adapter.init_poolmanager(1, 10, ssl_context=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
         self.session.mount("https://", adapter)

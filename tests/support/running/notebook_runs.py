@@ -142,6 +142,6 @@ def kernels_of(directory: Path) -> list[str]:
             is_kernel = any(name in command for name in ("ipykernel", "kernel_app", "fork_server"))
             if is_kernel and (process / "cwd").readlink() == directory:
                 commands.append(command)
-        except (FileNotFoundError, ProcessLookupError):  # ended meanwhile
+        except FileNotFoundError, ProcessLookupError:  # ended meanwhile
             continue
     return commands

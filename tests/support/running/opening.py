@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
-from runbook.run.chapter import ChapterT
+from runbook.run.chapter import Chapter
 
 
-def opener(kind: type[ChapterT], directory: Path) -> Callable[..., ChapterT]:
+def opener[ChapterT: Chapter](kind: type[ChapterT], directory: Path) -> Callable[..., ChapterT]:
     """Return a function that opens a chapter in `directory`, the value of the fixture `working_directory`."""
 
     def open_(text: str, mode: str = "plan") -> ChapterT:

@@ -1,8 +1,4 @@
-"""requirements.lock holds every dependency for each Python that the project supports.
-
-Markers in the lock are for the target's Python. pip's --python-version does not apply to them, so they are evaluated
-here with the target's values.
-"""
+"""requirements.lock holds every dependency, and all files ask for the same Python."""
 
 from __future__ import annotations
 
@@ -14,17 +10,14 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from packaging.markers import default_environment
 from packaging.requirements import Requirement
-from packaging.specifiers import SpecifierSet
 from packaging.utils import canonicalize_name
 
 import runbook
 
 ROOT = Path(__file__).parents[3]
-PYTHONS = ["3.11.0", "3.12.0", "3.13.0", "3.14.0"]
-"""The oldest of each minor version: what installs there installs on Debian 12 (3.11.2) and 13 (3.13.5), too."""
-OLD_PYTHON = "import sys; sys.version_info = (3, 9, 2)"
+PYTHON = (ROOT / ".python-version").read_text(encoding="utf-8").strip()
+OLD_PYTHON = "import sys; sys.version_info = (3, 14, 8)"
 EXTRAS = re.findall(r"--extra (\w+)", (ROOT / "Makefile").read_text(encoding="utf-8"))
 """The optional dependencies that `make lock` includes."""
 
@@ -34,22 +27,20 @@ def project(path: str) -> dict[str, Any]:
     return dict(tomllib.loads((ROOT / path).read_text(encoding="utf-8"))["project"])
 
 
-def pins(python: str) -> dict[str, tuple[str, int]]:
-    """The version that a CPython on Linux installs of each distribution, and the number of its hashes."""
-    environment = default_environment() | {"python_full_version": python, "python_version": python.rpartition(".")[0]}
+def pins() -> dict[str, tuple[str, int]]:
+    """The version that this Python installs of each distribution, and the number of its hashes."""
     found = {}
     for line in (ROOT / "requirements.lock").read_text(encoding="utf-8").replace("\\\n", " ").splitlines():
         requirement = Requirement(re.sub(r"\s+--hash=\S+", "", line).strip())
-        if requirement.marker is None or requirement.marker.evaluate(dict(environment)):
+        if requirement.marker is None or requirement.marker.evaluate():
             name = canonicalize_name(requirement.name)
             assert name not in found
             found[name] = str(requirement.specifier).removeprefix("=="), line.count("--hash=")
     return found
 
 
-@pytest.mark.parametrize("python", PYTHONS)
-def test_lock_satisfies_every_dependency(python: str) -> None:
-    locked = pins(python)
+def test_lock_satisfies_every_dependency() -> None:
+    locked = pins()
     assert all(hashes for _, hashes in locked.values())
     product, rehearsal = project("pyproject.toml"), project("rehearsal/pyproject.toml")
     extras = [text for name in EXTRAS for text in product["optional-dependencies"][name]]
@@ -63,33 +54,31 @@ def test_conda_installs_the_extras_of_the_lock() -> None:
     assert f"-e .[{','.join(EXTRAS)}]" in (ROOT / "environment.yml").read_text(encoding="utf-8")
 
 
-def test_supported_pythons_are_locked() -> None:
-    supported = SpecifierSet(project("pyproject.toml")["requires-python"])
-    minors = {f"3.{minor}" for minor in range(30) if supported.contains(f"3.{minor}.9")}
-    assert minors == {python.rpartition(".")[0] for python in PYTHONS}
+def test_all_files_ask_for_the_same_python() -> None:
+    for path in ("pyproject.toml", "rehearsal/pyproject.toml"):
+        assert project(path)["requires-python"] == f">={PYTHON}"
+    assert f"python >={PYTHON}\n" in (ROOT / "environment.yml").read_text(encoding="utf-8")
 
 
 @pytest.mark.lock
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("python", PYTHONS)
-def test_every_pin_can_be_installed(python: str, tmp_path: Path) -> None:
+def test_every_pin_can_be_installed(tmp_path: Path) -> None:
     """Run by `make lock`: asks the package index for every pin."""
     listed = tmp_path / "pins.txt"
-    listed.write_text("".join(f"{name}=={version}\n" for name, (version, _) in pins(python).items()), encoding="utf-8")
+    listed.write_text("".join(f"{name}=={version}\n" for name, (version, _) in pins().items()), encoding="utf-8")
     command = [sys.executable, "-m", "pip", "install", "-q", "--dry-run", "--no-deps", "--only-binary=:all:"]
-    target = ["--python-version", python, "--target", str(tmp_path / "target"), "-r", str(listed)]
+    target = ["--python-version", PYTHON, "--target", str(tmp_path / "target"), "-r", str(listed)]
     done = subprocess.run([*command, *target], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
 
 
 def test_another_python_is_refused_before_anything_is_installed(tmp_path: Path) -> None:
     python = tmp_path / "python"
-    python.write_text(f'#!/bin/sh\n[ "$1" = -V ] && echo Python 3.9.2 || {sys.executable} -c "{OLD_PYTHON}; $2"\n')
+    python.write_text(f'#!/bin/sh\n[ "$1" = -V ] && echo Python 3.14.8 || {sys.executable} -c "{OLD_PYTHON}; $2"\n')
     python.chmod(0o755)
     command = ["make", "environment", f"PYTHON={python}", f"VENV={tmp_path / 'venv'}"]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    oldest, newest = (version.rpartition(".")[0] for version in (PYTHONS[0], PYTHONS[-1]))
-    assert f"runbook needs Python {oldest} to {newest}, and {python} is Python 3.9.2" in done.stderr
+    assert f"runbook needs Python {PYTHON} or later, and {python} is Python 3.14.8" in done.stderr
     assert not (tmp_path / "venv").exists()
 
 

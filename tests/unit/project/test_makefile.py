@@ -83,18 +83,20 @@ def test_ci_allows_no_skip(tmp_path: Path) -> None:
     assert printed.count("/pytest -p tests.support.no_skips ") == printed.count("/pytest ") == 2
 
 
-def test_ci_uses_the_systems_python(tmp_path: Path) -> None:
-    write_program(tmp_path, "id", "echo 1000")
-    write_program(tmp_path, "make", 'echo "$@"')
-    printed = subprocess.check_output([ROOT / ".ci" / "run"], env={"PATH": f"{tmp_path}:{os.defpath}"}, text=True)
-    assert "PYTHON=/usr/bin/python3" in printed.split()
+@pytest.mark.parametrize(("installed", "chosen"), [("python3.15", "python3.15"), ("python3.14", "python3")])
+def test_make_prefers_the_supported_python_to_the_systems(tmp_path: Path, installed: str, chosen: str) -> None:
+    write_program(tmp_path, installed, "")
+    command = [shutil.which("make"), "--dry-run", "environment", f"VENV={tmp_path / 'venv'}"]
+    (tmp_path / "getconf").symlink_to(shutil.which("getconf"))
+    printed = subprocess.check_output(command, cwd=ROOT, env={"PATH": str(tmp_path)}, text=True)
+    assert f"\n{chosen} -m venv " in printed
 
 
 CI_TARGETS = """\
 quick-programs environment:
 	@mkdir -p .venv; echo installed > .venv/file
 test:
-	@echo $@ $$(id -un) $$(cat "$(CURDIR)/.venv/file") $(PYTHON) $(PYTEST_FLAGS)
+	@echo $@ $$(id -un) $$(cat "$(CURDIR)/.venv/file") $(PYTEST_FLAGS)
 	@git ls-files --error-unmatch Makefile >/dev/null; touch left $$HOME/left; exit $$(cat status)
 test-integration:
 	@echo $@ $$(id -un)
@@ -116,7 +118,7 @@ def test_ci_runs_the_quick_tests_without_root(tmp_path: Path, status: int, follo
         ["bash", ".ci/run"], cwd=clone, env=environment, umask=0o077, capture_output=True, text=True, check=False
     )
     lines = [line for line in done.stdout.splitlines() if line.startswith("test")]
-    assert lines == ["test nobody installed /usr/bin/python3 -p tests.support.no_skips", *following], done.stderr
+    assert lines == ["test nobody installed -p tests.support.no_skips", *following], done.stderr
     assert bool(done.returncode) == bool(status)
     assert [path for path in clone.parent.rglob("*") if path.name == "left" or path.owner() != "root"] == []
 

@@ -178,7 +178,7 @@ class AppDefinitions(RestorablePart):
             host = self.hosts.reading(stand_in.host)
             path = host.need(RealPath(locate_volume(host, stand_in.volume)))
             return AppDirectory(stand_in.host, path).item in self.coming or host.value(PathStatus(path)) is not None
-        except (FactUnknown, HostUnreachable):
+        except FactUnknown, HostUnreachable:
             return False
 
     def _select_apps(self, saved: Mapping[str, SavedApp]) -> list[SavedApp]:

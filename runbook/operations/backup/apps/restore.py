@@ -216,7 +216,7 @@ class AppImages:
             with Registry.of(self._site) as registry:
                 manifests = manifest_tree(registry.manifest(*name), registry.manifest)
                 return not all(registry.has_blob(name.repository, blob) for blob in stored_blobs(manifests))
-        except (NotFound, DigestMismatch, RequestMalformed, UnexpectedAnswer):
+        except NotFound, DigestMismatch, RequestMalformed, UnexpectedAnswer:
             return True
         except (ServiceError, SecretError) as error:
             self._answers = False

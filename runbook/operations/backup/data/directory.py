@@ -213,7 +213,7 @@ class AppDirectory:
         containers = host.existing((running_containers(host) or {}).values())
         return host.existing(RealPath(path) for container in containers for path in container.writable_paths)
 
-    def archive(self, hosts: Hosts, warnings: list[str], *, listed: bool = False) -> Generator[bytes, None, None]:
+    def archive(self, hosts: Hosts, warnings: list[str], *, listed: bool = False) -> Generator[bytes]:
         """Yield the directory as a tar archive. Then add to `warnings` the files that tar padded, missed or saw change.
 
         `listed`: begin with the list of its files, for `archives.counted`.

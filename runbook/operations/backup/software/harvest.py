@@ -104,7 +104,7 @@ def is_checked(entry: Entry) -> bool:
     return bool(facts.get("parsed")) or (facts.get("rebuilt") is False and facts.get("source") != "artifacts")
 
 
-def files_in(chunks: Generator[bytes, None, None], place: str) -> Iterator[tuple[str, int, IO[bytes]]]:
+def files_in(chunks: Generator[bytes], place: str) -> Iterator[tuple[str, int, IO[bytes]]]:
     """Yield name, size and content of the regular files in a tar stream. Raises StepFailed, and errors of `chunks`."""
     with closing(chunks), ChunkReader(chunks) as stream:
         try:

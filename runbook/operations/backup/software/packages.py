@@ -136,7 +136,7 @@ def _read_build_digest(path: Path, digest: str) -> str | None:
         with open_regular(path) as file:
             build = build_of(MAGIC + header_in(file))
         return build if file_sha256(path) == digest else None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

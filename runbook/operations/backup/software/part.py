@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -22,7 +22,6 @@ from runbook.site import ROLES, Site
 from runbook.site.software import CONTENTS, SavedFile, SavedImageArchive, SavedPackage, SoftwareContents
 from runbook.store import BackupWriter
 
-T = TypeVar("T", bound=Hashable)
 _ZOOKEEPER_ITEM, _JAVA_ITEM = "ZooKeeper", "Java"
 
 
@@ -40,7 +39,7 @@ class ClusterSoftware:
         self.zookeeper = next(iter(self.zookeepers.items()), None)
         self.installed = self._group_hosts_by(lambda software: sorted(software.installed))
 
-    def _group_hosts_by(self, things: Callable[[HostSoftware], Iterable[T]]) -> dict[T, list[str]]:
+    def _group_hosts_by[T: Hashable](self, things: Callable[[HostSoftware], Iterable[T]]) -> dict[T, list[str]]:
         """Return the names of the hosts by each thing that `things` lists for them, the most common thing first."""
         holders: dict[T, list[str]] = {}
         for name, software in self.hosts.items():

@@ -116,7 +116,7 @@ class OtherTrees:
                 summary = StateSummary()
                 try:
                     writer.add(name_entry(root), summary.lines(read_tree(zookeeper, root)))
-                except (HiddenAcl, NoAuthError):
+                except HiddenAcl, NoAuthError:
                     advice = f"let one of the site's digests read it, {advise_excluding(f'znodes:{root}')}"
                     lacks[KIND + root] = f"its ACLs keep this machine from reading it; {advice}"
                     continue
@@ -147,7 +147,7 @@ class OtherTrees:
                 row, saved = partial(Difference, "zookeeper", KIND + root), backup.entry(name_entry(root)).sha256
                 try:
                     current = StateSummary.of(read_tree(zookeeper, root))
-                except (HiddenAcl, NoAuthError):
+                except HiddenAcl, NoAuthError:
                     rows[root] = row("replace", obstacle="its ACLs keep this machine from reading it")
                     continue
                 if not current.count or current.is_unfinished:

@@ -215,7 +215,7 @@ class MarathonZnodes(RestorablePart):
         with self._open_tree() as tree:
             try:
                 return StateSummary.of(tree.read())
-            except (HiddenAcl, NoAuthError):
+            except HiddenAcl, NoAuthError:
                 return None
             except TreeChanged as error:
                 raise BackupError(error.message, "stop all instances of Marathon first") from error
@@ -433,7 +433,7 @@ class MarathonZnodes(RestorablePart):
         try:
             hosts.despite_read_only().apply([BlockStartForRestore()], name="block the start of Marathon")
             require([self._build_stopped_precondition()])  # one may have started just before
-        except (ApplyFailed, CheckFailed):
+        except ApplyFailed, CheckFailed:
             if state_is_whole(self.site).holds:
                 _allow_start(hosts)
             raise

@@ -141,7 +141,7 @@ class HttpClient(ABC):
 def _build_private_ca_context() -> ssl.SSLContext:
     """Return a context that verifies chain, address and validity, but not the strict profile of RFC 5280.
 
-    That profile, the default since Python 3.13, demands extensions such as the authority key identifier. Certificates
+    That profile, Python's default, demands extensions such as the authority key identifier. Certificates
     of a site's own CA often lack them, and Docker accepts those.
     """
     context = urllib3.util.create_urllib3_context()
@@ -523,7 +523,7 @@ def _decode_json(document: bytes) -> Any:
         gc.disable()
     try:
         return msgspec.json.decode(document)
-    except (msgspec.DecodeError, UnicodeError):
+    except msgspec.DecodeError, UnicodeError:
         return json.loads(document)  # also accepts NaN, lone surrogates and a byte order mark
     finally:
         if pauses_gc:

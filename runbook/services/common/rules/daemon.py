@@ -10,7 +10,7 @@ import shlex
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from typing import ClassVar, TypeVar
+from typing import ClassVar
 
 from runbook.cluster.causes import Area, ExaminedCluster, KnownCause
 from runbook.cluster.causes.rule import Rule
@@ -337,7 +337,6 @@ class DockerOnHost(HostDaemon):
     role, area, chapter = "docker", Area.DOCKER, "5"
 
 
-D = TypeVar("D", bound=HostDaemon)
 RuleMaker = Callable[[type[HostDaemon]], Rule]
 
 

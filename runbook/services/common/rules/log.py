@@ -19,7 +19,7 @@ from runbook.hosts.facts.containers import ContainerDetails, ContainerLog
 from runbook.hosts.facts.logs import SYSTEM_LOGS, JournalLines, LogEnd
 from runbook.hosts.facts.system import Platform
 from runbook.services.common.logs import DELIVERY_CHECK, RAISE_LIMIT, drops_of, journal_drops, output_of
-from runbook.services.common.rules.daemon import D, HostDaemon
+from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.common.rules.log_causes import LOGGED_BY_ANY
 from runbook.views.findings import Finding, Severity
 
@@ -147,7 +147,7 @@ def _count_seconds_of_last_run(daemon: HostDaemon) -> float:
     return max(0, end - start) / 1e6
 
 
-def log_rule(
+def log_rule[D: HostDaemon](
     kind: type[D],
     causes: Sequence[KnownCause],
     *,

@@ -6,6 +6,8 @@ import time
 from collections.abc import Mapping
 from typing import NamedTuple
 
+lazy import pandas as pd
+
 from runbook._util.wording import plural
 from runbook.engine.checks import CheckOutcome
 from runbook.errors import ServiceError
@@ -20,7 +22,6 @@ from runbook.services.marathon.normal_form import app_id
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
 from runbook.views.findings import Findings
-from runbook.views.frames import pd
 
 PATIENCE = Timeouts(connect=2.0, read=3.0, whole=5.0)
 LONGEST_ANSWER = 1 << 20

@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from typing import TypeVar
 
 from runbook._util.concurrency import poll
 from runbook.services.marathon.model import AnyApp, MarathonApp, seconds
-
-Apps = TypeVar("Apps", bound=Collection[AnyApp])
 
 LONGEST_WAIT = 120.0
 """The most seconds to wait for the next health check."""
@@ -79,7 +76,7 @@ def awaits_health_check(app: AnyApp) -> bool:
     return is_complete_without_checks and bool(app.health_checks) and not app.healthy + app.unhealthy
 
 
-def with_known_health(apps: Apps, read: Callable[[], Apps]) -> Apps:
+def with_known_health[Apps: Collection[AnyApp]](apps: Apps, read: Callable[[], Apps]) -> Apps:
     """Return `apps`; if one awaits a health check, poll `read` for about one interval and return its last result.
 
     Raises the errors of `read`.

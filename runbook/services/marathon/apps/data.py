@@ -13,6 +13,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 
+lazy import pandas as pd
+
 from runbook._util.hashing import sha256
 from runbook._util.wording import plural
 from runbook.engine.change import Change
@@ -24,7 +26,6 @@ from runbook.services.marathon.definitions import App, differences
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.normal_form import app_id
 from runbook.site import Site
-from runbook.views.frames import pd
 
 RESTART_STATEFUL = "restart-stateful-app"
 """The gate before tasks of an app with data are restarted or ended, if the data stays in use where it is."""

@@ -68,7 +68,7 @@ from runbook.site import Site
 from runbook.site.app_chapters import is_demonstration
 from runbook.site.apps import masked_app
 from runbook.site.mysql_definition import PASSWORDS
-from runbook.steps.api import SILENT, ApiStep, State, run
+from runbook.steps.api import SILENT, ApiStep, run
 
 CHANGE = "change-app"
 """The gate before an app is scaled, restarted or suspended, or a deployment rolled back."""
@@ -95,7 +95,7 @@ def locate_app(site: Site, client: Marathon, name: str) -> list[str]:
 
 
 @dataclass(frozen=True)
-class AppStep(ApiStep[Marathon, State]):
+class AppStep[State](ApiStep[Marathon, State]):
     """A step whose change is a deployment.
 
     `force` cancels another deployment that locks the app. `deadline`: seconds that the deployment may take.
@@ -433,7 +433,7 @@ class DeployedApp(AppStep[tuple[App | None, list[AppDifference]]]):
 
 
 @dataclass(frozen=True)
-class NamedAppStep(AppStep[State]):
+class NamedAppStep[State](AppStep[State]):
     """A step for the app with the name or id `app`, whatever its definition is."""
 
     app: str

@@ -49,7 +49,7 @@ def _check_database(site: Site, marathon: Marathon) -> CheckOutcome:
     try:
         with server.session(Account.root(site)) as session:
             databases = session.catalog().databases
-    except (LoginRefused, SecretError):
+    except LoginRefused, SecretError:
         if site.backups.store is None:
             raise
         return _check_store(site, "database")

@@ -17,6 +17,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+lazy import pandas as pd
+
 from runbook._util.wording import plural
 from runbook.engine.checks import CheckOutcome
 from runbook.secrets import mask
@@ -37,7 +39,6 @@ from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_flags
 from runbook.views.cells import time_cell, to_cells
 from runbook.views.findings import Finding, list_blamed
-from runbook.views.frames import pd
 from runbook.views.tables import Table
 
 

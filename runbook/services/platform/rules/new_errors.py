@@ -191,7 +191,7 @@ def _find_mysql_log(cluster: ExaminedCluster, host: HostFacts, container: Contai
     """Return the path on the host of the file that the server's `log_error` names; empty if it names none."""
     try:
         name = server_state(cluster).log_error
-    except (CannotTell, SecretError, ServiceError):  # the rule for logins reports why
+    except CannotTell, SecretError, ServiceError:  # the rule for logins reports why
         return ""
     if name in ("", "stderr") or name.startswith(("/dev/", "/proc/")):
         return ""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
-from typing import TypeVar
 
 import pytest
 
@@ -32,10 +31,7 @@ SYSCONFIG = UNIT.replace(
 )
 
 
-Kind = TypeVar("Kind", bound=FactStep)
-
-
-def step_of(kind: type[Kind], current: Trust, parameters: Site | None = None, ca: bytes = b"") -> Kind:
+def step_of[Kind: FactStep](kind: type[Kind], current: Trust, parameters: Site | None = None, ca: bytes = b"") -> Kind:
     """The only step of its kind for a host."""
     (step,) = (step for step in trust_steps(parameters or site(), current, Mode.APPLY, ca) if isinstance(step, kind))
     return step

@@ -240,7 +240,7 @@ def _port_definitions(app: Json, given: Json) -> list[Json]:
     else:
         definitions = app["portDefinitions"]
     if (mappings := port_mappings(app)) is not None:
-        padded = chain(definitions, repeat({}))
+        padded = chain[Json](definitions, repeat({}))
         definitions = [{**next(padded), "port": mapping["servicePort"]} for mapping in mappings]
     return [_filled({"port": 0, "protocol": "tcp", "labels": {}}, definition) for definition in definitions]
 

@@ -306,7 +306,7 @@ class Scheduler:
                 agent = task.info["agent_id"]
                 self._send_status(framework, task_id, task.state, message, reason, agent, container_status=network)
             elif not agent_id or agent_id["value"] not in self._cluster.recovered:  # else its slave may still return
-                known = bool(agent_id) and agent_id["value"] in self._cluster.slaves
+                known = agent_id and agent_id["value"] in self._cluster.slaves
                 message = "Reconciliation: Task is unknown" + (" to the slave" if known else "")
                 self._send_status(framework, task_id, "TASK_LOST", message, reason, agent_id)
 

@@ -78,7 +78,8 @@ def _show_container(container: Json) -> Json:
 
 
 def _show_status(status: Json) -> Json:
-    shown = {key: status[key] for key in ("state", "timestamp", "container_status", "healthy") if key in status}
+    keys = ("state", "timestamp", "container_status", "healthy")
+    shown: Json = {key: status[key] for key in keys if key in status}
     if "labels" in status:
         shown["labels"] = status["labels"]["labels"]
     return shown
