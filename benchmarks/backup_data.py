@@ -5,8 +5,6 @@ again. The runbook reads it through a real sshd on the loopback, and asks a doub
 Both compress and encrypt. The runbook's second copy must equal the directory.
 """
 
-from __future__ import annotations
-
 import random
 import secrets
 import shutil

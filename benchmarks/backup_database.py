@@ -5,8 +5,6 @@ empty store. Plain mysqldump runs in the same container, and OpenSSH's `ssh` wri
 have the text of every row.
 """
 
-from __future__ import annotations
-
 import base64
 import os
 import re

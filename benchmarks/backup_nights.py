@@ -4,8 +4,6 @@ The lab's server gets one large table that stays as it is, and a small one that 
 backs it up, and restic stores the output of mysqldump. Both compress and encrypt. Each dump must have every row.
 """
 
-from __future__ import annotations
-
 import secrets
 import shutil
 import tempfile

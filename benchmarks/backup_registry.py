@@ -5,8 +5,6 @@ bytes is a layer that all images share; the rest are their own layers, all rando
 directory, and then again into the same one. Each copy must have every layer, by the SHA-256 of its bytes.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

@@ -4,8 +4,6 @@ A real ZooKeeper on the loopback has the znodes of tasks, all below one parent a
 with their ACLs to a new file. Each copy must have every path with its data and ACL, and no other.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import os

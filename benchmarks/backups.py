@@ -1,7 +1,5 @@
 """What the benchmarks of backups share: the runbook's rows, timed runs, and the page results/backup.md."""
 
-from __future__ import annotations
-
 import os
 import re
 import resource

@@ -10,8 +10,6 @@ Both include decoding and the messages to the browser, but not the browser itsel
 size of these messages is reported as well. Each time is the median of ROUNDS.
 """
 
-from __future__ import annotations
-
 import json
 import statistics
 import time

@@ -4,8 +4,6 @@ Each tool is a separate process that runs once on bare hosts, then on converged 
 round, so that other load on the machine affects all of them alike. See README.md in this directory.
 """
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Callable, Iterator

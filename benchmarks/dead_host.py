@@ -3,8 +3,6 @@
 The node is repaired after each fault.
 """
 
-from __future__ import annotations
-
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence

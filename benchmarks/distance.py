@@ -4,8 +4,6 @@ The measured tool runs in a network namespace of its own. There the addresses of
 `wan.py`, which serves every port on which a node listens: SSH, HTTP, ZooKeeper and MySQL are delayed alike.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import re

@@ -3,8 +3,6 @@
 A row is a line of sh. Its `{names}` are the inputs of `entry_inputs.py`; one with a size runs at two sizes.
 """
 
-from __future__ import annotations
-
 import compileall
 import os
 import re

@@ -1,7 +1,5 @@
 """The inputs of `entries.py`. Each is built when a command first names it, as `{records}`."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import tempfile

@@ -4,8 +4,6 @@ The files, packages and services of each host are kept in a directory named afte
 with its own keys, configuration and port in a temporary directory, and listens on the loopback device only.
 """
 
-from __future__ import annotations
-
 import base64
 import getpass
 import grp

@@ -6,8 +6,6 @@ The first rows replay the servers' bytes, so they have the decoding, merging and
 parsed facts: SSH is not measured.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import json

@@ -4,8 +4,6 @@ Compares uploads by the runbook, its relay (`ssh.relay`), and `copy` with `docke
 lab with an engine of its own. Installs Docker on nodes that lack it. See README.md in this directory.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import os

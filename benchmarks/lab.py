@@ -1,7 +1,5 @@
 """What the benchmarks on the lab share: its site, and Ansible on its nodes."""
 
-from __future__ import annotations
-
 import json
 import tempfile
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Verify many simulated sites: `runbook fleet` against `xargs -P` over `runbook rollout`."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Time one run of a tool, and check that it did the work."""
 
-from __future__ import annotations
-
 import os
 import re
 import resource

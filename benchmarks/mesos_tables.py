@@ -6,8 +6,6 @@ The state of a big cluster is made by multiplying the slave and the Docker task 
 only add to it.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import time

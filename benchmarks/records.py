@@ -4,8 +4,6 @@ The records are copies of one, each with its own name, journal chain, statements
 times are CPU seconds; those of commands include their imports.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import resource

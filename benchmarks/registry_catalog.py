@@ -12,8 +12,6 @@ the registry console is measured as well: 100 repositories from the middle of th
 is slow, runs once.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """Show measurements as tables in the terminal, and save them with machine and versions as a page of results/."""
 
-from __future__ import annotations
-
 import os
 import platform
 import statistics

@@ -4,8 +4,6 @@ The lab must be rolled out (`make rollout`). The playbook is generated from the 
 tools always check the same ones. See README.md in this directory.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import re

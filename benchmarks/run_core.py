@@ -1,7 +1,5 @@
 """Converge a fleet with this core: `python -m benchmarks.run_core FLEET`. Prints the number of changed steps."""
 
-from __future__ import annotations
-
 import atexit
 import gc
 import sys

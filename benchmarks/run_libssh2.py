@@ -4,8 +4,6 @@ It plans nothing: it sends the probe of each host, and the prepared changes if a
 output. It checks host keys against known_hosts, like the core. Prints the number of changed hosts.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import socket

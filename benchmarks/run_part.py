@@ -3,8 +3,6 @@
 It prints the seconds of the work, without the start of Python and the imports.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from pathlib import Path

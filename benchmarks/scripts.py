@@ -1,7 +1,5 @@
 """Save the scripts of the core for the C client: the probe of every host, and the changes of a bare one."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The chapter of a simulated site in `many_sites`: the 12 steps of `workload` on each of its hosts."""
 
-from __future__ import annotations
-
 from benchmarks.fleet import Fleet
 from benchmarks.workload import steps_of
 from runbook import ApplyResult, Chapter, section

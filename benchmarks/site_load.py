@@ -4,8 +4,6 @@
 Each time is CPU seconds, the best of three, without imports.
 """
 
-from __future__ import annotations
-
 import gc
 import json
 import tempfile

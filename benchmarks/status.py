@@ -3,8 +3,6 @@
 It is compared with `runbook --help`, which only starts the command. Each trouble is undone afterwards.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import time

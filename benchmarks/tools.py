@@ -1,7 +1,5 @@
 """The tools to compare, and the command line of each."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Count what a tool starts on a node of the lab, with perf(1). Unlike strace, it does not slow the node down."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -4,8 +4,6 @@ A proxy in front of sshd delays all data by half the round-trip time in each dir
 round trip. It needs neither root nor netem. It loses no packets, limits no bandwidth, and has no slow start.
 """
 
-from __future__ import annotations
-
 import asyncio
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The 12 steps for each host in this core: 10 small files, one package, one service."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -6,8 +6,6 @@ The rollout therefore runs in namespaces of its own, where the working directory
 The record lies one level below `outputs/`, where `last`, the chain, the index and `record prune` do not look.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

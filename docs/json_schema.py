@@ -3,8 +3,6 @@
 It must accept every file that loads. So it knows keys and types, and leaves the rules between fields to the loader.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from typing import Any

@@ -4,8 +4,6 @@ A page has a line `<!-- generated: NAME …-->`; everything after it is replaced
 committed, so that they can be read without the site, and a test keeps them in step.
 """
 
-from __future__ import annotations
-
 import difflib
 import inspect
 import json

@@ -6,8 +6,6 @@ NAME is a picture (`PICTURES`), for instance board; by default all are made. The
 are refused.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

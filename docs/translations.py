@@ -14,8 +14,6 @@ outdated`. A translator removes the mark. `README.zh.md` is a catalogue as well,
 `README.md`.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Iterator, Mapping

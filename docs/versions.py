@@ -1,7 +1,5 @@
 """The text of docs/reference/versions.md, from the table of versions. `python -m docs.reference` writes it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The message names the place (file and line, host, step, check) and the cause. Th
 shown, states what to do next.
 """
 
-from __future__ import annotations
-
 import shlex
 import sys
 from collections.abc import Iterable

@@ -8,8 +8,6 @@ An event is a flat mapping of names to JSON values; its key `event` names what h
     unsubscribe()
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator

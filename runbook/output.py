@@ -11,8 +11,6 @@ reader continues. The number of lost messages is written to the notebook (standa
 chapter, to the journal (`output_cut`).
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import sys

@@ -4,8 +4,6 @@ Run this in a checkout of the release: `python PATH/TO/tests/adopted_files.py TA
 out if that release does not load it, or if it differs only in comments from one that any release has saved.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib
 import json

@@ -1,7 +1,5 @@
 """Fixtures of all tests: lock files of their own, the events they emit, and a lint of the scripts they send."""
 
-from __future__ import annotations
-
 import gc
 import os
 import re

@@ -1,7 +1,5 @@
 """`python -m docs.transcripts [SCENE]...`, which `make transcripts` runs."""
 
-from __future__ import annotations
-
 import click
 
 import rehearsal

@@ -4,8 +4,6 @@ Such a place is a block of text below the comment `<!-- output -->`. It belongs 
 With `<!-- output: PATTERN -->` it gets only the lines that match the regular expression, and `…` for the others.
 """
 
-from __future__ import annotations
-
 import re
 import textwrap
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Someone who follows a page on the lab, in a working directory that is also the home directory."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """What happens on the lab while each page is followed. The scenes run in this order, on one cluster."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import shutil

@@ -1,7 +1,5 @@
 """An iterator of bytes as a file, for tarfile and gzip."""
 
-from __future__ import annotations
-
 import io
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Run calls at the same time, and wait for a condition."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor

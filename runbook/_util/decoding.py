@@ -7,8 +7,6 @@ no speed, because msgspec holds the interpreter's lock anyway.
 Source: `DataclassInfo_Convert` and `StructInfo_Convert` in msgspec's _core.c; the crash was reproduced with 0.22.0.
 """
 
-from __future__ import annotations
-
 import threading
 
 _decoding = threading.RLock()

@@ -3,8 +3,6 @@
 In a handler of `atexit`, thread pools refuse work. A chapter needs them to complete a running action.
 """
 
-from __future__ import annotations
-
 import atexit
 import gc
 import sys

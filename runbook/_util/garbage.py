@@ -1,7 +1,5 @@
 """Spend less time on Python's search for garbage, which takes up to a quarter of a short run."""
 
-from __future__ import annotations
-
 import gc
 import sys
 from importlib import import_module

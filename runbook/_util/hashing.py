@@ -1,7 +1,5 @@
 """SHA-256 of data and files, as `sha256sum` prints it."""
 
-from __future__ import annotations
-
 import hashlib
 from io import BufferedReader
 from pathlib import Path

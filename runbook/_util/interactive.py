@@ -1,7 +1,5 @@
 """Who runs this process, and whether a person can answer questions."""
 
-from __future__ import annotations
-
 import getpass
 import os
 import socket

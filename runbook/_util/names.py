@@ -1,7 +1,5 @@
 """Unknown parameters of notebooks."""
 
-from __future__ import annotations
-
 import difflib
 from collections.abc import Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The syntax of `notify`, which is checked when a file is loaded, and used when a record closes."""
 
-from __future__ import annotations
-
 import re
 import shlex
 

@@ -3,8 +3,6 @@
 A directory with the setgid bit is shared on purpose. Its group keeps the access that it has to that directory.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Files of this machine: find them, read them safely and only once, and decode those that people write."""
 
-from __future__ import annotations
-
 import errno
 import io
 import json

@@ -1,7 +1,5 @@
 """Pipes of POSIX sh that fail if any of their commands does. Facts use them too, and cannot import `remote`."""
 
-from __future__ import annotations
-
 
 def pipeline(*commands: str) -> str:
     """Return one sh command that joins `commands` by pipes. Its status is that of the first of them that fails.

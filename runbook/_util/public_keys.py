@@ -1,7 +1,5 @@
 """The public keys for which age encrypts."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pyrage

@@ -1,7 +1,5 @@
 """Where this machine can listen: TCP ports, and directories whose paths are short enough for Unix sockets."""
 
-from __future__ import annotations
-
 import os
 import socket
 import sys

@@ -1,7 +1,5 @@
 """Standard output and error that accept every text, whatever their encoding, and even if they are closed."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import os

@@ -1,7 +1,5 @@
 """Numbers as people write them: counts, sizes and durations."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from runbook._util.numbering import is_chapter_number

@@ -3,8 +3,6 @@
 Begin with `rollout`, which has `plan`, `apply` and `verify`.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import sys

@@ -1,7 +1,5 @@
 """`runbook approve`: show and sign the plan of a gate as the second person."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """`runbook backup`: make, verify and extract backups."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The list of operations, and the help of each: from its notebook and its class `Arguments`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

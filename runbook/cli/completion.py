@@ -1,7 +1,5 @@
 """What a shell offers after Tab. These functions run at each key press, so they import little and read no journal."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The options with which `runbook rollout` and `runbook operate` answer gates."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

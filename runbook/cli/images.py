@@ -1,7 +1,5 @@
 """`runbook images`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import click

@@ -1,7 +1,5 @@
 """What `runbook lab` prints while the lab, a distribution of its own, is not installed."""
 
-from __future__ import annotations
-
 import json
 from importlib.metadata import PackageNotFoundError, distribution
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`runbook new`."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`runbook operate`: list the operations, or run one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """What `runbook --help` lists: the commands by task, and the exit statuses."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import click

@@ -1,7 +1,5 @@
 """`runbook board` and `runbook console`: pages for the browser."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The types of all options and arguments that name something on this machine."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -5,8 +5,6 @@ declares the commands and their options. `Invocation` validates the options and 
 commands are their `--help` texts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import asdict
 from pathlib import Path

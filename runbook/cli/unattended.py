@@ -6,8 +6,6 @@ A run that closes a record has sent the notification itself. But parameters that
 process and `backup prune` leave no record, and a timer that did not start leaves nothing at all.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

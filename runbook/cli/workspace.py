@@ -1,7 +1,5 @@
 """`runbook open` and `runbook init`."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import sys

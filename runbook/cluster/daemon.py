@@ -3,8 +3,6 @@
 A subclass lies in the module `daemon` of its service, and `ROLES` (`site/roles.py`) names it.
 """
 
-from __future__ import annotations
-
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence

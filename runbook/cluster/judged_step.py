@@ -1,7 +1,5 @@
 """Run a user's step under the gates and preconditions of the matching step in the daemon's chapter (the *judge*)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 

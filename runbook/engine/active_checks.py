@@ -6,8 +6,6 @@ with canary.writing():  # around the request itself
     marathon.put(app)
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Announce a change just before it is made, so that the lock is checked and the journal records it."""
 
-from __future__ import annotations
-
 from runbook.engine.first_pass import require_fresh_facts
 from runbook.events import emit
 

@@ -4,8 +4,6 @@ Whatever makes a choice records it, and takes the `fixed` value if there is one.
 that plan, and a resumed rollout those of its earlier attempts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

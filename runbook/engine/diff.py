@@ -1,7 +1,5 @@
 """Diffs of file contents and of named values."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Callable, Mapping, Sequence

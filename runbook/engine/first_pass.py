@@ -8,8 +8,6 @@ Without the cache, an apply that changes nothing on three hosts needs 1056 scrip
 least 40% longer. A cache that lasts for one section saves almost none of them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from runbook import events

@@ -1,7 +1,5 @@
 """Give the steps of one call the guards of the cluster's daemons that they concern (`FactStep.unguarded_roles`)."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace

@@ -7,8 +7,6 @@ approval by the operator. *Guards* are the gates, preconditions and order that a
 journal of a rollout.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections import Counter

@@ -1,7 +1,5 @@
 """The modes of a call, and the results of steps and checks."""
 
-from __future__ import annotations
-
 from enum import StrEnum
 
 

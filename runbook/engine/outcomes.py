@@ -1,7 +1,5 @@
 """Outcomes of sections, chapters and rollouts, and how they follow from the events of steps and checks."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence

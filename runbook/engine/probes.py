@@ -1,7 +1,5 @@
 """Parts of the few scripts that are no facts: the test for a host's own process, and the offset of its clock."""
 
-from __future__ import annotations
-
 from runbook.engine.hosts import Output
 from runbook.hosts.facts.lines import facts
 

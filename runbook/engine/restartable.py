@@ -6,8 +6,6 @@ with each restart. *Drift* is what a file contains that the running daemon has n
 loading it can cost tasks, data or a quorum.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Arrange the results of a call for people: failures and changes first, with their values, and the rest folded."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Protocol

@@ -4,8 +4,6 @@ The terms and their meaning follow MaxConcurrency and MaxErrors of AWS Systems M
 StartAutomationExecution).
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

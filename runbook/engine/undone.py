@@ -1,7 +1,5 @@
 """Tell from the results of steps which changes a rollback has undone, and where."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Self

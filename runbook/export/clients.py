@@ -4,8 +4,6 @@ This runs after a writer has assigned the new addresses. The *entrance* is the n
 that *stays* remains on Marathon.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Probe the old and the new deployment of apps side by side. Only GET requests and TCP connections are made."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import warnings

@@ -3,8 +3,6 @@
 The scripts run as root in a container of `fetch_image`, which has each volume at `MovedVolume.mounted_at`.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Load and validate `decisions.yml`, and build its commented template. Only the first export writes that file."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Collection, Mapping, Sequence

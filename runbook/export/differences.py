@@ -3,8 +3,6 @@
 Sources: Mesos 0.28's `src/slave/flags.cpp`, and `HealthCheckActor.scala` of Marathon 1.1.1.
 """
 
-from __future__ import annotations
-
 import re
 
 from runbook.export import mentions

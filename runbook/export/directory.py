@@ -1,7 +1,5 @@
 """Write the directory of an export, all files or none. Only unedited files of an earlier export are replaced."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import shutil

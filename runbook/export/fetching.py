@@ -1,7 +1,5 @@
 """Build the script that downloads an app's URIs into its sandbox. Source: Mesos' `src/launcher/fetcher.cpp`."""
 
-from __future__ import annotations
-
 import posixpath
 import shlex
 

@@ -4,8 +4,6 @@ Mesos' own containerizer starts a task in the image's WORKDIR, or without one in
 USER. Source: Mesos' `src/slave/containerizer/mesos/isolators/docker/runtime.cpp`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection
 

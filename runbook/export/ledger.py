@@ -4,8 +4,6 @@ A leaf is accounted for only if a reader has read it and a remark covers it. So 
 as unknown wherever it stands, and so is one that a reader took and a writer forgot.
 """
 
-from __future__ import annotations
-
 import functools
 import operator
 from collections.abc import Iterator

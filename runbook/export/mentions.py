@@ -1,7 +1,5 @@
 """Find addresses in an app's commands and variables, apply the decision `replace`, and add remarks on dead ones."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field

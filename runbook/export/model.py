@@ -3,8 +3,6 @@
 Each part has the place `at` from which it was read. A writer notes there what became of it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

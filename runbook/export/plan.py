@@ -1,7 +1,5 @@
 """Prepare what both writers need: the names, images and order of the workloads, and which can be written."""
 
-from __future__ import annotations
-
 import functools
 import graphlib
 import hashlib

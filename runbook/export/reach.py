@@ -8,8 +8,6 @@ Sources: Mesos-DNS' `docs/docs/naming.md`; DC/OS, "Using Virtual IP Addresses"; 
 is taken to be registered under its default name.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import Enum

@@ -1,7 +1,5 @@
 """Run an export, from the definitions of its source to the files in its directory."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Literal

@@ -1,7 +1,5 @@
 """Build the script with which the operator creates namespaces and secrets. It contains no secret value."""
 
-from __future__ import annotations
-
 import shlex
 from pathlib import Path
 

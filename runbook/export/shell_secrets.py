@@ -1,7 +1,5 @@
 """Refer to secrets in the text of a shell, so that their values never become code. Source: POSIX, "Quoting"."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Find a stable address for an app that stays on Marathon: one that holds whichever of its tasks runs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from runbook.export.decisions import is_reachable

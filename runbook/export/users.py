@@ -3,8 +3,6 @@
 Sources: `src/docker/docker.cpp` and `src/launcher/fetcher.cpp` of Mesos 0.28.
 """
 
-from __future__ import annotations
-
 import re
 
 from runbook.export.causes import DETAIL

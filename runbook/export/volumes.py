@@ -1,7 +1,5 @@
 """Apply the decisions `volumes` and `secret_files`, for storage that has only logs or certificates."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from dataclasses import replace

@@ -5,8 +5,6 @@ Measured reason: with libyaml's emitter, the export of 1,000 apps takes 2.4 to 3
 A string is plain only if YAML 1.1, which Kubernetes reads, and 1.2 both take it for a string.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Dask's scheduler, workers and client, with settings that suit machines which hold root keys."""
 
-from __future__ import annotations
-
 import asyncio
 import ipaddress
 import logging

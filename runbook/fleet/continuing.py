@@ -1,7 +1,5 @@
 """Build the commands that continue an unfinished fleet run, for the terminal and the run's page."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

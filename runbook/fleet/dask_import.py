@@ -1,7 +1,5 @@
 """Imports Dask for the runbook's commands, without what the operator has configured for other work."""
 
-from __future__ import annotations
-
 import importlib
 import os
 

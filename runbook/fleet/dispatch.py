@@ -5,8 +5,6 @@ journal names a site's station before the first job is sent, and all jobs of the
 up what earlier jobs did before it does anything (`job_log`).
 """
 
-from __future__ import annotations
-
 import math
 import queue
 import time

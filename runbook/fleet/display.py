@@ -1,7 +1,5 @@
 """A fleet run in a terminal: a line for each site that ends, and below them a live table of those that run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

@@ -1,7 +1,5 @@
 """Read a cluster's health: for `fleet check` and `fleet status`, and before and after a change."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from runbook._util.concurrency import poll

@@ -1,7 +1,5 @@
 """The state of a fleet run, reconstructed from its journal. docs/record-format.md describes the events."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """All that passes the scheduler: a job for one site, and its answer. Both are JSON, without parameters or secrets."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

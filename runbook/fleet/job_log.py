@@ -1,7 +1,5 @@
 """Log the jobs of a site on its station. The log is kept apart from the records, which an operator may delete."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import msgspec

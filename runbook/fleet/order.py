@@ -1,7 +1,5 @@
 """What a fleet run is to do, on which sites, and how it reaches its workers. Its record keeps all three."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from difflib import get_close_matches
 from typing import Any

@@ -1,7 +1,5 @@
 """`report.html` of a fleet run: sites by outcome, drift by cause, gates and versions. It loads nothing."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from runbook._util.wording import plural

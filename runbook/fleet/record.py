@@ -3,8 +3,6 @@
 The journal is chained like that of a site. `fleet.json` follows from it, and has the digest of each site's record.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Mapping, Sequence

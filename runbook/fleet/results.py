@@ -1,7 +1,5 @@
 """How a site ended: from its verified record, or from the answer to a question that leaves none."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A fleet run of mode `plan` as the approval of its apply: `--plan RUN`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from pathlib import Path

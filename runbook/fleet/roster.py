@@ -1,7 +1,5 @@
 """The workers of a scheduler: which sites each reaches, and whether it is alive and may be used."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Begin or continue a fleet run: validate everything, then run wave after wave."""
 
-from __future__ import annotations
-
 import signal
 import sys
 from collections.abc import Collection, Iterator, Mapping, Sequence

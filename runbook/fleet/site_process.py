@@ -4,8 +4,6 @@ The process does not depend on its worker: if the worker or the scheduler dies, 
 record, which the next job for the site reports. It is the only process of the fleet that resolves secrets.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import pkgutil

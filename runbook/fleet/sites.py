@@ -1,7 +1,5 @@
 """The parameter files of a fleet run: all are validated before the first site starts."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """`--skip SITE`: an attempt leaves sites out, and the others take their places in the waves."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator
 

@@ -1,7 +1,5 @@
 """What runs in a Dask worker: it forks the process of each site, and waits for its answer."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import select

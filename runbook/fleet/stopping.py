@@ -1,7 +1,5 @@
 """Signals during a fleet run. The first starts no further site; the second also interrupts those that run."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Iterator

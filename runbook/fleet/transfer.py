@@ -7,8 +7,6 @@ The store is not trusted. A record is verified before it is moved into outputs/,
 or from the record after it.
 """
 
-from __future__ import annotations
-
 import io
 import posixpath
 import re

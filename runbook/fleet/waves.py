@@ -1,7 +1,5 @@
 """Waves of sites, and how many errors end a run."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Whether something runs: present, absent, or unknown. Only evidence of absence counts as absent."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from enum import StrEnum
 

@@ -5,8 +5,6 @@ standard error. They name host, subject, status and duration, and never a script
 The exchanges that are still open also tell what a slow command waits for (`describe_wait`, `reporting_waits`).
 """
 
-from __future__ import annotations
-
 import logging
 import os
 import sys

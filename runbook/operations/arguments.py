@@ -1,7 +1,5 @@
 """Checks of an operation's arguments that its model cannot make, because they relate several values or files."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from types import TracebackType
 from typing import Annotated, Self

@@ -1,7 +1,5 @@
 """Check that every daemon is part of the cluster, which an operation requires before it stops one."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Export Marathon's apps for Kubernetes or Compose: the sections of the notebook `export_apps`."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated

@@ -4,8 +4,6 @@ As in the 2016 guide (5.3, 7.1: `docker pull`, `docker save`), but by explicit t
 matches the parameters is kept. Any other is replaced as soon as the new archive is complete.
 """
 
-from __future__ import annotations
-
 import gzip
 import os
 from collections.abc import Iterable, Iterator

@@ -6,8 +6,6 @@ leader: its only instance can be the lost one, and the repair of a quorum must n
 then warns of what it could not see.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial

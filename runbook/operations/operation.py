@@ -1,7 +1,5 @@
 """The base class of operations on a running cluster."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterable
 from dataclasses import replace

@@ -6,8 +6,6 @@ With a root cause, only the affected hosts and apps are compared. Without one, t
 any cause, so do the services that the part needs.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Comparisons with the parameters as lines for a terminal."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from runbook._util.wording import first, plural

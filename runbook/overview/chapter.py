@@ -1,7 +1,5 @@
 """Chapter 0: topology, readiness of the hosts, addresses, and installed software."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -4,8 +4,6 @@ A *problem* would make a chapter fail; a *warning* is something that an operator
 must be short, because it is shown in a table cell.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial

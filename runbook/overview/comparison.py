@@ -3,8 +3,6 @@
 They are those of chapters 1 to 5, and of 6 to 8 as far as they need no secrets.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache

@@ -1,7 +1,5 @@
 """The state of each daemon, from its own report or from the error of asking it. For `status` and the board."""
 
-from __future__ import annotations
-
 from runbook.errors import NotReady, RunbookError
 from runbook.services.marathon.client import InstanceView, may_serve
 from runbook.services.mesos.election import MasterView

@@ -3,8 +3,6 @@
 A host with a sign is then examined by `vital_rules`. So a false sign only costs time, and a missed one hides a fault.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 

@@ -1,7 +1,5 @@
 """The report of a host for preflight: its clock, its facts, and its ports as this machine sees them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ They come from sections of the 2016 guide that are wrong or that the chapters im
 not use them. Each is listed with its section, its current use, and how to remove it. Nothing is removed.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

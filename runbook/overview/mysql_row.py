@@ -1,7 +1,5 @@
 """MySQL's row of `status`. Marathon's health check only opens a connection, so this one logs in."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import replace
 

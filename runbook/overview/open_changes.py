@@ -1,7 +1,5 @@
 """For `status`: the apply that runs now, and the changes that earlier ones have left open."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

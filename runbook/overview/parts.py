@@ -1,7 +1,5 @@
 """The rows of `status`: each part of a cluster, judged by the answers of its service."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any

@@ -3,8 +3,6 @@
 All hosts are read over SSH at the same time (`host_report`), and their facts are evaluated (`checks`).
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 A rule belongs here if it sees a present fault that no service reports, and `glance.py` has a sign of that fault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from runbook.cluster.causes import ExaminedCluster

@@ -3,8 +3,6 @@
 `glance` reads each host cheaply, and `vital_rules` examines the suspect ones. See docs/how-to/check-a-cluster.md.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial

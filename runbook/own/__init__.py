@@ -3,8 +3,6 @@
 So a notebook finds them wherever its kernel starts: at the top, in `notebooks/`, or in the directory of a record.
 """
 
-from __future__ import annotations
-
 import importlib
 import os
 import pwd

@@ -3,8 +3,6 @@
 The action that asks waits in its own thread, so that the page continues to respond.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field

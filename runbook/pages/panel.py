@@ -1,7 +1,5 @@
 """The widgets of a session: the question at a gate, the running action or its result, and the list of all actions."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from functools import partial

@@ -1,7 +1,5 @@
 """Scrolling to a panel that appears far from the button that caused it."""
 
-from __future__ import annotations
-
 from importlib.resources import files
 
 import anywidget

@@ -6,8 +6,6 @@ that is printed at the start; the token is in no command line, file or log. The 
 (Voilà's own template would load scripts from a CDN), so that it works in a closed network.
 """
 
-from __future__ import annotations
-
 import copy
 import ipaddress
 import logging

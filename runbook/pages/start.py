@@ -1,7 +1,5 @@
 """The state of the cluster on the start page of `runbook open`."""
 
-from __future__ import annotations
-
 import shlex
 from datetime import UTC, datetime
 from pathlib import Path

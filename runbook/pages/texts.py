@@ -1,7 +1,5 @@
 """The texts of a session's widgets."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

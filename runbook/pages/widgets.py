@@ -1,7 +1,5 @@
 """Widgets of the page: buttons, rows, and a list that sends only its current page to the browser."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from typing import Any

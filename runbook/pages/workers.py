@@ -1,7 +1,5 @@
 """Background threads that read for a page, so that no request blocks it."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

@@ -6,8 +6,6 @@ Its payload has the question and the table with their SHA-256 (`plan`); the firs
 both keys.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterator

@@ -6,8 +6,6 @@ earlier `record.json` can still be verified: it contains the hash of the journal
 hash of every file, even if the file was moved. So can the link that a later record has to it.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Build the first cell of each notebook in a record: who ran the chapter, when and why, and what it changed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The result of an operation in its own words, with which its output ends."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The scope of a verdict: which chapters, sections and hosts it covers, and what was left out within them."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace

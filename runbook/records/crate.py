@@ -6,8 +6,6 @@ unpacking.
 Sources: https://www.researchobject.org/ro-crate/specification/1.1/root-data-entity and …/1.1/provenance.
 """
 
-from __future__ import annotations
-
 import json
 import mimetypes
 import zipfile

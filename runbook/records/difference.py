@@ -1,7 +1,5 @@
 """Compare two records: what was found, what was changed, and the versions. Times, durations and ids are ignored."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping

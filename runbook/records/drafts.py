@@ -7,8 +7,6 @@ each *passage*, the Markdown cells above one code cell. Each other line has a `c
 has one, and its `slot`. The slots give the order, and a line replaces an earlier one with its slot.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 The briefing, the report, the first cell of a kept notebook and a host's history all read this model.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from enum import StrEnum

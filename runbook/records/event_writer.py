@@ -1,7 +1,5 @@
 """Append to a journal so that each script is stored once, and so that a full disk interrupts no change or rollback."""
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from pathlib import Path

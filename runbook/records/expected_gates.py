@@ -1,7 +1,5 @@
 """The gates that a plan foresees, as its briefing, its summaries and its report show them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The field `failure` of the event `section_finished`: the parts of the error that ended the section."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict
 

@@ -6,8 +6,6 @@ A record is compared byte for byte with what follows from its journal, so the re
 a few texts that `json` accepts, such as NaN, half a surrogate pair or a byte order mark: `json` decides about those.
 """
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

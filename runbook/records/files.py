@@ -1,7 +1,5 @@
 """Files of a record: written atomically, and read only if they are regular files of limited size."""
 
-from __future__ import annotations
-
 import errno
 import os
 import stat

@@ -4,8 +4,6 @@
 of the report turns a choice into one CSS rule, so that the browser does the work at once, also for 300 hosts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from itertools import chain

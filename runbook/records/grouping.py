@@ -1,7 +1,5 @@
 """Group step results for pages and terminals: a result that is the same on many hosts is shown once."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from runbook.engine import outcomes

@@ -3,8 +3,6 @@
 `record.json`, the report, `runbook record list` and the summary of a chapter are derived from these classes.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

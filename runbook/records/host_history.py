@@ -1,7 +1,5 @@
 """List the changes on some hosts across records: `runbook record list --changed`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace

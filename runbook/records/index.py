@@ -4,8 +4,6 @@ It has a row per closed record, taken from `record.json`. The page also contains
 reads only the records that were closed since.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import re

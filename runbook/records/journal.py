@@ -18,8 +18,6 @@ before the fragment. A fragment without such an entry is a fault.
     verify(path)  # the faults; empty if the chain is intact
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

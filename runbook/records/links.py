@@ -1,7 +1,5 @@
 """The ids of the parts of a report, to which the lines of its summary link."""
 
-from __future__ import annotations
-
 from runbook.engine.typed_events import (
     StepEvent,
 )

@@ -1,7 +1,5 @@
 """Records as rows of a list, taken from `record.json` or, for an open record, derived from its journal."""
 
-from __future__ import annotations
-
 import os
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence

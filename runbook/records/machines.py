@@ -1,7 +1,5 @@
 """The machines that a step concerns, if its `host` is a service such as `mesos` or `mysql`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -4,8 +4,6 @@ JupyterLab saves a notebook that was only read: it notes its own kernel, and wha
 holds none of that, so it can be derived again from what a viewer has saved. Records depend on these exact bytes.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os

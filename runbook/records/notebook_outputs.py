@@ -3,8 +3,6 @@
 Each output is shown with the section that produced it, in a frame without scripts.
 """
 
-from __future__ import annotations
-
 import base64
 import glob
 import json

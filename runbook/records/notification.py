@@ -4,8 +4,6 @@ The command comes from `--notify`, the site's parameters or the operator's setti
 never comes from a record, because records may have been written by others.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

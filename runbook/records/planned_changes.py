@@ -1,7 +1,5 @@
 """Count the changes of a plan, each once, although several sections may list the same one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from runbook.engine.modes import Status

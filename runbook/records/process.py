@@ -1,7 +1,5 @@
 """Identify processes, so that it can be determined later whether one ended."""
 
-from __future__ import annotations
-
 import os
 import socket
 from dataclasses import asdict, dataclass

@@ -1,7 +1,5 @@
 """Remove old records. Only the oldest ones are removed, and only if intact, so that the rest stays verifiable."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Sequence

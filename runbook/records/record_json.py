@@ -1,7 +1,5 @@
 """`record.json`: a summary of a record, derived from its journal and the hashes of its files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict
 from typing import Any

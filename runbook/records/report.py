@@ -4,8 +4,6 @@ It opens with the briefing, whose lines link to the folded rest.
 Steps, checks and gates come from the journal, other outputs from the executed notebooks.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime

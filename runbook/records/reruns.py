@@ -4,8 +4,6 @@ Each run has its own mode, parameters and notebook. These functions decide which
 one describes the record. They apply since format 8.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Protocol
 

@@ -3,8 +3,6 @@
 A result has a `caption`, and `columns` and `rows` unless the caption is all. Steps and checks have their own events.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict

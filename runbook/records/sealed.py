@@ -4,8 +4,6 @@ A file is named by the SHA-256 that `record.json` lists for its notebook. So it 
 to an attempt's directory. Its suffix keeps Jupyter from running or saving it.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The runs of sections: their events, what they left out, and which of several runs count."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Sign the statements of records: when a record closes, and later by other people."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import replace

@@ -6,8 +6,6 @@ Sources: https://in-toto.io/Statement/v1, https://slsa.dev/spec/v1.0/provenance,
 https://in-toto.io/attestation/svr/v0.1.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """Render HTML pages from templates with a common frame. Each page contains its style and script, and loads nothing."""
 
-from __future__ import annotations
-
 import base64
 import functools
 import hashlib

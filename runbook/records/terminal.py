@@ -1,7 +1,5 @@
 """The sections of a record with all their events, as text or as JSON: `runbook record show --verbose`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple

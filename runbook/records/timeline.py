@@ -1,7 +1,5 @@
 """Lay out the steps of a rollout as a timeline of bars, with one lane per host."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import datetime

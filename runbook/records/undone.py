@@ -1,7 +1,5 @@
 """Pair the steps of a record's rollbacks with the changes that they took back."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from runbook.engine.typed_events import StepEvent

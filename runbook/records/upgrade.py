@@ -6,8 +6,6 @@ outcome and its counts. Two writers derive old bytes for verification, and so kn
 `statement`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass

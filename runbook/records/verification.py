@@ -4,8 +4,6 @@ The content of a record is not trusted: a missing, damaged or replaced file lead
 an exception.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

@@ -3,8 +3,6 @@
 Neither is a modification. A saved notebook counts as unchanged only if bytes with the recorded hash follow from it.
 """
 
-from __future__ import annotations
-
 import copy
 import hashlib
 import json

@@ -5,8 +5,6 @@ log of each host that was changed. A record that was replaced or removed later d
 the newest. Nothing here fails a rollout: if an anchor cannot be written or compared, that is reported as a note.
 """
 
-from __future__ import annotations
-
 import logging
 import re
 import socket

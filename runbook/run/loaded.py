@@ -1,7 +1,5 @@
 """Find and hash the inputs of a run that `notebooks.sources` omits: `own/`, certificates, software, SSH routes."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """A record that is being written by a rollout, or by a chapter in JupyterLab."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

@@ -1,7 +1,5 @@
 """Find the record that an option or a parameter names."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from runbook import own

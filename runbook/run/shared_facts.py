@@ -4,8 +4,6 @@ Answers travel pickled over the supervisor's socket, which only this user can re
 come, and only its kernels unpickle them.
 """
 
-from __future__ import annotations
-
 import base64
 import pickle
 from collections.abc import Hashable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Handle termination signals, so that a command can close its record before it exits."""
 
-from __future__ import annotations
-
 import signal
 import threading
 import time

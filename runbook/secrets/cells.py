@@ -1,7 +1,5 @@
 """Mask the commands in the source of a notebook's cell, for the copy that a record keeps."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Find the secrets that stand in definitions as plain text, by the rules of `masking` and `programs`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 

@@ -1,7 +1,5 @@
 """Mask the log of a task or a container with the secrets in its own environment, which no parameter file need name."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 

@@ -13,8 +13,6 @@ order:
 Mask a text whole, before it is shortened or wrapped. Decide on the original: the masked text is only for display.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 The sources are the manuals of the programs. A new rule goes here, and not into `masking`, whose rules refuse files.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ may_hold_secret        `adopt` does not write the value
 may_have_been_secret   a diff hides the value that a plain one replaces
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping

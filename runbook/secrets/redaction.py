@@ -1,7 +1,5 @@
 """Known values: the secrets that this process has resolved, and the redactor that removes them from any output."""
 
-from __future__ import annotations
-
 import base64
 import hmac
 import html

@@ -1,7 +1,5 @@
 """References to secrets: what a parameter file holds in place of a value, and how the value is fetched."""
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

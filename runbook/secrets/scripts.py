@@ -4,8 +4,6 @@ The rules are those of `masking` and `programs`. They see one command at a time,
 blanks nor quotes. Then they see each quoted word: as a script if a shell gets it, and otherwise as a text.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence

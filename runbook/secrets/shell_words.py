@@ -3,8 +3,6 @@
 `shlex` gives no positions, and knows neither substitutions nor here-documents. Any text can be split, in linear time.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_left
 from collections.abc import Sequence

@@ -7,8 +7,6 @@ is_secret_pair      some work: the operator provides the value by hand. `is_secr
 is_certain_secret   an app that has been deployed from a parameter file is refused
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Iterable

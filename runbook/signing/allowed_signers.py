@@ -4,8 +4,6 @@ Each line has principals, optional options, the type of the key and the key in b
 SIGNERS"; sshsig.c of OpenSSH.
 """
 
-from __future__ import annotations
-
 import base64
 import fnmatch
 import re

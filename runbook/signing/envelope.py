@@ -7,8 +7,6 @@ Source: https://github.com/secure-systems-lab/dsse, protocol.md and envelope.md 
 `timestamp` of a signature are additions, which other programs ignore.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from dataclasses import dataclass, replace

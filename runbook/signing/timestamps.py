@@ -3,8 +3,6 @@
 Source: openssl-ts(1ssl); RFC 3161, section 3.4 (transport over HTTP).
 """
 
-from __future__ import annotations
-
 import re
 import subprocess
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Decide which chapter rolls out each app. A *demonstration* is an example app of the 2016 guide."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

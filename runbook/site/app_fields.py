@@ -8,8 +8,6 @@ that it would ignore.
 Sources: AppDefinition.json of Marathon 1.1, and app.raml of 1.5 and later.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

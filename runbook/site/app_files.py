@@ -4,8 +4,6 @@ A file holds an app, a group, a list of them, or a saved answer of /v2/apps, /v2
 YAML if it is named *.yml or *.yaml. Sources: Marathon's "Application Groups" and REST API, and PathId.scala.
 """
 
-from __future__ import annotations
-
 import glob
 import itertools
 import os

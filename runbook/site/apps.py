@@ -1,7 +1,5 @@
 """All apps of a site, from `apps:` and `app_files:`: their definitions, where each is written, and their order."""
 
-from __future__ import annotations
-
 import graphlib
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence

@@ -9,8 +9,6 @@
 A field without a default is required; the notebook has `""` for it. `runbook operate NAME --help` shows the fields.
 """
 
-from __future__ import annotations
-
 import math
 import shlex
 import shutil

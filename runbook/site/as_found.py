@@ -3,8 +3,6 @@
 docs/how-to/adopt-a-cluster.md describes each kind of entry. Steps read them through `runbook.hosts.facts.as_found`.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Callable, Iterator, Mapping

@@ -4,8 +4,6 @@ An input method for Chinese types full-width punctuation and spaces; word proces
 dashes and no-break spaces.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from collections.abc import Mapping

@@ -6,8 +6,6 @@
 A site declares them for all hosts with the daemon, and a host may override them (`DECLARED_IN`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Annotated, Literal, get_args
 

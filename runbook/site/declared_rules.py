@@ -4,8 +4,6 @@ Sources: stout's `flags.hpp` and mesos-init-wrapper; Marathon's `--help`; ZooKee
 Administrator's Guide; dockerd's reference, 'Daemon configuration file'.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

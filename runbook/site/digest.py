@@ -1,7 +1,5 @@
 """The digest by which plans, rollouts and open notebooks notice an edit of the parameters."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

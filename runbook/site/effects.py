@@ -3,8 +3,6 @@
 These are warnings and not refusals, because files of earlier releases may contain them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 
 from runbook._util import notify_syntax

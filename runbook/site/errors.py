@@ -1,7 +1,5 @@
 """Convert pydantic's errors to problems of a parameter file."""
 
-from __future__ import annotations
-
 import difflib
 import re
 from collections.abc import Iterable, Mapping

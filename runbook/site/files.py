@@ -1,7 +1,5 @@
 """Check the files on this machine that are copied to hosts: image archives, artifacts, certificates."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterator, Mapping
 

@@ -1,7 +1,5 @@
 """Values of `flags` and `settings` that look like secrets. A guess refuses no file: it masks the value, and warns."""
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Iterator
 from dataclasses import dataclass

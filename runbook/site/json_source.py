@@ -5,8 +5,6 @@ of an export. So a second pass over the tokens of the valid text builds the data
 refused.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

@@ -4,8 +4,6 @@
 passes `args` to the entrypoint (src/docker/docker.cpp of Mesos 0.28.0).
 """
 
-from __future__ import annotations
-
 import copy
 import json
 import re

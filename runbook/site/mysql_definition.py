@@ -4,8 +4,6 @@ Without it, the app is `TEMPLATE`. With it, the 2016 guide's user, database and 
 that the file omits has the value of the definition, or none.
 """
 
-from __future__ import annotations
-
 import copy
 import posixpath
 import re

@@ -1,7 +1,5 @@
 """`hosts[].overrides`: the parameters that may have another value on one host. `Site.on` applies them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import cache, cached_property

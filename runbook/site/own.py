@@ -1,7 +1,5 @@
 """The parameters of a user's own chapters: a section below `own`, validated by the author's model."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Protocol, Self, overload
 

@@ -1,7 +1,5 @@
 """Sets of TCP ports as ranges: in parameter files, in the flags of Mesos, and in its answers."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from bisect import bisect_right

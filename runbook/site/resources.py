@@ -4,8 +4,6 @@ Sources: Mesos' documentation, 'Mesos Attributes & Resources' (the grammar of `-
 `src/common/values.cpp`, `src/common/resources.cpp` and `src/common/attributes.cpp` (which values are equal).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Parameters that stored files may contain, and that mean nothing any more. Such a file loads as if it lacked them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 from runbook.errors import Problem

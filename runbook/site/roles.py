@@ -3,8 +3,6 @@
 What a daemon does is in its `Daemon` (`cluster/daemon.py`). Other modules ask these two, and name no role.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pkgutil import resolve_name

@@ -1,7 +1,5 @@
 """The secrets that a rollout must be able to resolve before it begins, and those that it masks."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable, Iterator
 

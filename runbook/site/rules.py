@@ -6,8 +6,6 @@ is refused, this rule is skipped and the others are still checked, so that refus
 A `rule` refuses the file, so stored files must not violate it. For a check that they may, see `find_unwritable`.
 """
 
-from __future__ import annotations
-
 import itertools
 import operator
 import re

@@ -5,8 +5,6 @@ work, the default is a corrected one, with the reason. The comment on a field is
 documentation (docs/reference.py).
 """
 
-from __future__ import annotations
-
 import difflib
 import operator
 import re

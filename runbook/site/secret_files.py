@@ -6,8 +6,6 @@ Marathon gets only the variable `DB_PASSWORD_FILE` with the file's path and, for
 version of an app shows which files it needs. `runbook.services.marathon.apps.steps` writes them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any

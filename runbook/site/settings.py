@@ -9,8 +9,6 @@ from the file that RUNBOOK_SETTINGS names:
     notify: /usr/local/bin/announce  # optional: a command
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -4,8 +4,6 @@ A backup writes `CONTENTS` and the files, and `runbook bundle unpack` makes a di
 one place that reads the parameter.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Iterator

@@ -1,7 +1,5 @@
 """What the readers of YAML and JSON share: the text of a file, and its data with the line of every value."""
 
-from __future__ import annotations
-
 import errno
 import re
 from collections.abc import Iterator

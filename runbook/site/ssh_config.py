@@ -9,8 +9,6 @@ is lost. It does not name the line of a ProxyCommand, which records show in plac
 Sources: ssh_config(5); readconf.c, ssh.c and argv_split in misc.c of OpenSSH 9.2. The tests compare with `ssh -G`.
 """
 
-from __future__ import annotations
-
 import getpass
 import glob
 import hashlib

@@ -1,7 +1,5 @@
 """How a host is reached: the `ssh` parameters of the file, completed from OpenSSH's configuration (`ssh.config`)."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable

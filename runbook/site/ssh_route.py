@@ -1,7 +1,5 @@
 """The way to a host's SSH server, as resolved from OpenSSH's configuration."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """Find the parameters behind a failure: those that a run has written to a host, and those that the error mentions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass

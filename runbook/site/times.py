@@ -4,8 +4,6 @@ The manual offers `today 14:05`, `yesterday`, `14:05`, `2026-11-30 14:05 UTC` an
 `datetime.fromisoformat` refuses each of them, so it only gets the date and the time of day.
 """
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
 

@@ -5,8 +5,6 @@ package, for instance, cannot begin with `-`. Control characters are refused in 
 (yaml_source.py).
 """
 
-from __future__ import annotations
-
 import ipaddress
 import os
 import posixpath

@@ -1,7 +1,5 @@
 """Find the values that a comma cuts in two: YAML reads `{roles: web,batch}` as `{roles: web, batch: null}`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import TypeGuard

@@ -1,7 +1,5 @@
 """Explain the errors of YAML syntax. No message quotes the file: a value that begins with * or ! may be a secret."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The tree of a YAML document."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Any
 

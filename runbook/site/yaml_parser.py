@@ -4,8 +4,6 @@ PyYAML's own composer has the types of YAML 1.1, forgets anchors, and has no lim
 from libyaml's events, and scalars get the types of YAML 1.2.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

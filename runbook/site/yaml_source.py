@@ -5,8 +5,6 @@ decimal, values that a comma cuts, invisible characters, and characters that onl
 Aliases and merge keys are expanded.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Any

@@ -5,8 +5,6 @@ ends of lines inside single quotes. Comments may have any encoding. Such charact
 parsed, so that every line and position stays as it is.
 """
 
-from __future__ import annotations
-
 import re
 
 _COLON, _QUESTION_MARK, _NEWLINE, _LINE_SEPARATOR, _PARAGRAPH_SEPARATOR = "\ufdd0\ufdd1\ufdd2\ufdd3\ufdd4"

@@ -3,8 +3,6 @@
 Sources: the layout of zookeeper-3.4.x.tar.gz (the jar at the top) and of apache-zookeeper-3.x-bin.tar.gz (in lib).
 """
 
-from __future__ import annotations
-
 import re
 import tarfile
 import zlib

@@ -1,7 +1,5 @@
 """A step that runs any command, unless a probe shows that it is not needed."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ Sources: the Engine API's 'Inspect a container', v1.23 (Docker 1.11) to v1.43; t
 docker/engine-api 0.3 (1.11); cli/command/container/opts.go and daemon/logger of Docker; the recorded answers of 20.10.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import re

@@ -1,7 +1,5 @@
 """What surrounds a container on its host: the holders of its ports, the units that start it, and Docker's defaults."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping
 from typing import Any

@@ -5,8 +5,6 @@ Settings have the names of `runbook.steps.container_drift`, such as `memory` or 
 Sources: the Engine API's 'Inspect a container'; runconfig/opts/parse.go of Docker 1.11.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator, Mapping

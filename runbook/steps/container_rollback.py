@@ -1,7 +1,5 @@
 """Roll back the replacement of a container. The former one stays, stopped, until the new one is healthy."""
 
-from __future__ import annotations
-
 from runbook.engine.change import Change, ChangePayload
 from runbook.engine.restartable import DaemonReading
 from runbook.hosts.executions.execution import MAIN

@@ -11,8 +11,6 @@ other. If anything else holds the port, the step fails, names the holder and cha
 Sources: the Engine API's 'Inspect a container'; `docker update --restart` (1.11).
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Collection, Mapping, Sequence

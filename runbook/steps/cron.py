@@ -1,7 +1,5 @@
 """Jobs in /etc/cron.d. Sources: crontab(5); entry.c, database.c and do_command.c of cronie."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import KW_ONLY, dataclass

@@ -1,7 +1,5 @@
 """Recognise the cluster's daemons in a step for a unit or a package, however the step spells them."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from fnmatch import fnmatchcase

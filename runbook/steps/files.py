@@ -10,8 +10,6 @@ The scripts need POSIX sh and coreutils. Every path reaches the shell quoted, an
 input.
 """
 
-from __future__ import annotations
-
 import re
 from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence

@@ -7,8 +7,6 @@ Sources: 'Image Tarball Specification' of Docker 1.10 (manifest.json; the id of 
 configuration).
 """
 
-from __future__ import annotations
-
 import json
 import re
 import tarfile

@@ -1,7 +1,5 @@
 """Decide whether a step may install a package: only with RPM, and never beside a daemon from elsewhere."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -8,8 +8,6 @@ Sources: docker-run(1) of CentOS 7, 'Volume labels'; docker_selinux(8): svirt_sa
 calls container_file_t from 7.4 on, with the old name as an alias.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Report the paths of a daemon that every user of the host may write to."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Sources: rpm 4.11.3, lib/header.c, lib/rpmtag.h and lib/signature.c; Linux Standard Base 5.0, 'Package File Format'.
 """
 
-from __future__ import annotations
-
 import struct
 from collections.abc import Sequence
 from dataclasses import dataclass, field

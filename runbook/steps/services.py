@@ -10,8 +10,6 @@ text. It runs that text itself: no method here changes a host. If a restart fail
 calls `plan_rollback`. A *gate* is an approval that a change needs; a *guard* returns its preconditions.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence

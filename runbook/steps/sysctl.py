@@ -3,8 +3,6 @@
 Sources: sysctl.d(5) and src/sysctl/sysctl.c of systemd 219; `--system` in sysctl(8); tuned.conf(5).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -8,8 +8,6 @@ Sources: systemd.unit(5) of systemd 219 (search path, drop-ins, masking); system
 options'.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace

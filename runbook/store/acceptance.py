@@ -1,7 +1,5 @@
 """Accept losses: that ends their warnings, and lets `prune` remove the copies from before them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """Restores that have begun to change a cluster and have not ended. Each is a file in `restores/` of a store."""
 
-from __future__ import annotations
-
 from datetime import datetime
 from enum import StrEnum
 from pathlib import Path

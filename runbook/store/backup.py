@@ -1,7 +1,5 @@
 """One backup of a store: read its entries, and check them."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The files of a store. Each is named by the SHA-256 of its bytes, so `sha256sum` checks it without any key."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import io

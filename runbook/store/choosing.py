@@ -1,7 +1,5 @@
 """Decide which backup is `last`, for each part by itself."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from runbook._util.wording import first

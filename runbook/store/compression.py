@@ -1,7 +1,5 @@
 """Streams in the format of gzip (RFC 1952), by ISA-L: zlib is slower than a dump arrives. `gzip -d` reads them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from isal import igzip, isal_zlib

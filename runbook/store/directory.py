@@ -1,7 +1,5 @@
 """List and read the backups in a directory."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Streams in the format of age (https://age-encryption.org/v1), by pyrage. The program `age` reads them."""
 
-from __future__ import annotations
-
 import io
 import queue
 import threading

@@ -1,7 +1,5 @@
 """Write the files of a backup to a directory."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 from pathlib import Path

@@ -4,8 +4,6 @@ These sentences no longer change. Tables, apps and images are named only inside 
 part is `unlisted`, and may hold any item that it is not known to lack.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """The items that one part of a backup holds and lacks. `last`, `prune` and the daily check rely on this."""
 
-from __future__ import annotations
-
 import msgspec
 
 from runbook._util.wording import first

@@ -4,8 +4,6 @@ With plain digests, whoever has the store could confirm a guess at a file. The s
 operator's settings. Only a writer needs it: after its loss, the next backup stores all pieces again.
 """
 
-from __future__ import annotations
-
 import secrets
 from contextlib import suppress
 

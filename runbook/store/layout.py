@@ -1,7 +1,5 @@
 """The names in the directory of a store. Other programs leave files there too, which are neither read nor removed."""
 
-from __future__ import annotations
-
 import re
 
 MARKER = "store.json"

@@ -1,7 +1,5 @@
 """The losses of a site and the ranges of its items. Their file in `losses/` of a store outlasts pruning."""
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Detect that a backup was made after a loss: a server that has lost its data is saved without an error."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import timedelta

@@ -1,7 +1,5 @@
 """What one backup contains. A manifest is not encrypted: it has names, sizes and digests, and no content."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, Any, Literal

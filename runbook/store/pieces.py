@@ -5,8 +5,6 @@ spans that the previous backup lacks are joined into new *pieces*, which are sto
 file is a list, which is not encrypted: each line has a piece's digest, and an offset and a length in its content.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import re

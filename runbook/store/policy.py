@@ -3,8 +3,6 @@
 Source: internal/restic/snapshot_policy.go of restic. tests/contract/test_retention_as_restic.py compares the two.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The results of loading the parts of a backup into scratch servers. They are kept beside it, and are not signed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """The sizes that an item has had lately. A loss is a fall far below them."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from datetime import datetime, timedelta
 from typing import Annotated

@@ -1,7 +1,5 @@
 """Keep `prune` from removing a backup that a restore is reading. The mark is a shared lock, so it ends with a kill."""
 
-from __future__ import annotations
-
 import fcntl
 from collections.abc import Iterator
 from contextlib import contextmanager

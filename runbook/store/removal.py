@@ -1,7 +1,5 @@
 """Remove backups from a locked store. All checks run before the first backup is removed."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 
 from runbook._util.wording import first

@@ -1,7 +1,5 @@
 """Decide, for each part by itself, which backups must stay, and which have the last copy of an item."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Tell the deletions of ordinary work, such as an old tag or last month's table, from the loss of an item."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Read the sizes of a backup's items, and find those that lost most of theirs, as when a disk is not mounted."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -1,7 +1,5 @@
 """The directory of backups: open and lock it, and begin, find and remove backups."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

@@ -1,7 +1,5 @@
 """Write a backup. It appears by one rename after all its files are durable, or not at all."""
 
-from __future__ import annotations
-
 import json
 import threading
 import uuid

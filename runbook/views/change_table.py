@@ -6,8 +6,6 @@
 ✓ 18 steps are in order
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """What steps have changed or found, once for all hosts that share it. Cells, terminals and reports show this model."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Excerpts of logs: the line that shows why a program failed, and collapsed logs for notebooks."""
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Iterable

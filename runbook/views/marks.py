@@ -1,7 +1,5 @@
 """The marks of the runbook: the symbol and colour of each status word, in notebooks, terminals and reports."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from enum import Enum
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Charts with axes, as SVG: rows of bars, histograms, and values over time. Text has the colour of the page."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Tell the operator what a command waits for, whenever it has printed nothing for some seconds."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Elements of SVG pictures. The pictures load nothing, and are readable on light and dark pages."""
 
-from __future__ import annotations
-
 import base64
 import html
 from collections.abc import Iterable, Mapping, Sequence

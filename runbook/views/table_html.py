@@ -1,7 +1,5 @@
 """Tables as HTML that is complete without a script, and small: a record stores each table twice."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path

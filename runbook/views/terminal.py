@@ -1,7 +1,5 @@
 """A console on which text from hosts and records cannot control the terminal."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from rich.console import Console, ConsoleOptions, RenderableType

@@ -1,7 +1,5 @@
 """A diff as the few rows that differ, and as values where it has some: `quorum: 1 → 2`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """The board and a live panel in JupyterLab, on doubles: they show nothing old as new, and ask in view."""
 
-from __future__ import annotations
-
 import json
 import socket
 import time

@@ -1,7 +1,5 @@
 """The board in a real browser, on the cluster of the lab."""
 
-from __future__ import annotations
-
 import itertools
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """A chapter at work in a real JupyterLab: the matrix moves, a difference opens, and a gate is approved by keyboard."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A gate in a real JupyterLab: its button works while its cell is running."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """The tables of the live panels in a narrow JupyterLab: no word is cut off."""
 
-from __future__ import annotations
-
 import pytest
 from playwright.sync_api import Browser, expect
 

@@ -1,7 +1,5 @@
 """`runbook open` in a real browser, on the lab: start page, a chapter, its state, and the record."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from pathlib import Path

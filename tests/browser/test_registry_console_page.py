@@ -1,7 +1,5 @@
 """The registry console in a real browser, served by Voilà and in JupyterLab, with a real registry."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The registry web UI of chapter 8 in a browser, on a node of the lab."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Report and index in a real browser: no scripts of a record, no network, readable in both colour schemes."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tables in a real browser: their width, search and sorting."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pandas as pd

@@ -3,8 +3,6 @@
 Each test runs with the system's rclone, which is 1.60.1 on Debian 12, and with a current one from conda-forge.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

@@ -5,8 +5,6 @@ are copies with other times, which the test encrypts as restic's design document
 judges all histories, one for each host.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

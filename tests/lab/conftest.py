@@ -4,8 +4,6 @@ The lab stays up after the tests, so that the next run finds it (RUNBOOK_LAB_KEE
 rolled out once. A module that breaks the cluster repairs it, so that modules can be run alone and in any order.
 """
 
-from __future__ import annotations
-
 import itertools
 import os
 from collections.abc import Iterator

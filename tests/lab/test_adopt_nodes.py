@@ -1,7 +1,5 @@
 """`runbook adopt` on the shared cluster: its parameters, read back from its nodes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Whatever fails on the hosts, a part of a backup is either not whole, or has the same content as without the fault."""
 
-from __future__ import annotations
-
 import base64
 import gzip
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Back up the running cluster, delete an app, and get it back."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pyrage

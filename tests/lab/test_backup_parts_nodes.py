@@ -1,7 +1,5 @@
 """Rows, a tag, a setting and an app's data are saved, damaged and restored on the running cluster."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from rehearsal import Lab

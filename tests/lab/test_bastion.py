@@ -1,7 +1,5 @@
 """The cluster behind a bastion: only port 22 of the first node is open to this machine."""
 
-from __future__ import annotations
-
 import shlex
 import socket
 import subprocess

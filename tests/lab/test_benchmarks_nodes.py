@@ -1,7 +1,5 @@
 """The benchmarks that need the lab run, at a tiny size and without Ansible, which only `make bench` installs."""
 
-from __future__ import annotations
-
 import os
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """The replay in docs/how-to/restore.md, by its own blocks, on the real MySQL 5.7."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime
 from pathlib import Path

@@ -3,8 +3,6 @@
 `by_hand.sh` has the document's own commands, with their mistakes. An app runs in Marathon meanwhile.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """The SSH core with real sshd, sudo, systemd, yum and rpm, of which the unit tests have doubles."""
 
-from __future__ import annotations
-
 import json
 import os
 import time

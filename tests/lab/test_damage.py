@@ -4,8 +4,6 @@ Each case runs the real command on an encrypted backup. It ends with the data ba
 or the command refuses before any change and prints what to do.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Chapter 5 on nodes: images, a gated restart, a container killed for its memory, and the step for containers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

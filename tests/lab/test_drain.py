@@ -1,7 +1,5 @@
 """Slaves of the running cluster are drained and returned."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

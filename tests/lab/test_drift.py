@@ -1,7 +1,5 @@
 """Drift on nodes: verify names what an administrator changed on a host, and apply keeps it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

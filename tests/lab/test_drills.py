@@ -1,7 +1,5 @@
 """Failover drills on the running cluster."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -6,8 +6,6 @@ Docker, Compose and Kubernetes are real. Marathon and Mesos are doubles, which f
 stated facts. Pods, COMMAND checks, ZIP archives and Mesos-DNS are not covered.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """The commands of docs/how-to/export-the-apps.md bring data from the lab to Kubernetes and to Compose."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The apps of the running cluster, exported to Compose, run on the lab's engine and answer as under Marathon."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -5,8 +5,6 @@ for marathon-lb, Mesos-DNS and virtual addresses. The doubles have no overlay ne
 RUNBOOK_CONTRACT_GATEWAY_API names the directory `config/crd/standard` of the Gateway API, and adds a stage with it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The export asks the slaves and the registry for what no definition states."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path

@@ -3,8 +3,6 @@
 `tests/unit/facts/test_fact_faults.py` shows that a command which fails, hangs or prints nothing makes its fact unknown.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

@@ -4,8 +4,6 @@ The command and the scheduler are in a third namespace, with links to the worker
 unless RUNBOOK_OTHER_LAB_DIR and RUNBOOK_OTHER_LAB_SITE name one.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import os

@@ -1,7 +1,5 @@
 """The lab: what its nodes, packages and images offer the chapters, and how `up` repairs it."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

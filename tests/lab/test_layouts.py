@@ -4,8 +4,6 @@ The expected values are those in the scripts of `rehearsal.layouts`. `inventory.
 A test without a mark `layouts` runs on every layout.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

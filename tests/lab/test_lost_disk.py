@@ -3,8 +3,6 @@
 Backup and restore pass a bastion, so that every kind of stream does.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Chapter 4 on nodes: the document's app, a task that crashes, apps behind a gate, and a node that dies."""
 
-from __future__ import annotations
-
 import json
 import urllib.request
 from pathlib import Path

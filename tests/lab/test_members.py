@@ -1,7 +1,5 @@
 """Hosts join and leave the running cluster. Each test ends with the members with which it began."""
 
-from __future__ import annotations
-
 import itertools
 import time
 from collections.abc import Callable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Chapters 2 and 3 on nodes: configured daemons, a leader that dies, and settings that cost tasks."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The registry of the running cluster moves to another host, and back."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Chapter 6 on nodes: data that outlive their container, and what a server and its image report if they fail."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The guides to backing up and restoring, word for word: systemd's timers save MySQL 5.7 among clients that write."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta

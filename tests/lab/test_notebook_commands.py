@@ -1,7 +1,5 @@
 """The chapters' commands "By hand" set up new nodes, and `verify` accepts the result."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """The guides to the copy off site, word for word: the workstation is lost, and a copy by SFTP is left."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

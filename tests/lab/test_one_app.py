@@ -1,7 +1,5 @@
 """One app with secret files on the nodes, from its deployment to its retirement."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

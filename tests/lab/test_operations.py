@@ -1,7 +1,5 @@
 """Operations on the running cluster: the daily check, the diagnostic bundle and an investigation."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

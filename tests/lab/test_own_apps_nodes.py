@@ -1,7 +1,5 @@
 """Chapters 4 and 5 on nodes with a group of three dependent apps from a file, and no app of the document."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -4,8 +4,6 @@ It has a group of three dependent apps from JSON files and no app of the documen
 the only way in is a bastion that an ssh_config names.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

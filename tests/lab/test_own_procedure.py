@@ -1,7 +1,5 @@
 """The notebook with which docs/how-to/add-a-step.md begins, planned and applied by papermill on the nodes."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An apply sends no write that its plan did not show, by the account of the servers themselves."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

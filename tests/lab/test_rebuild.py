@@ -5,8 +5,6 @@ new nodes have other addresses. The new workstation is a network namespace with 
 from the wheels of the bundle. Making the bundle needs pip's index and createrepo_c. `pytest -s` shows the minutes.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import os

@@ -1,7 +1,5 @@
 """Chapter 7 on nodes: Docker's trust in the registry, TLS with users, and garbage."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Chapter 8 on a node: each fault of 8.3.2 is found, and a web UI of the wrong registry is replaced."""
 
-from __future__ import annotations
-
 import urllib.request
 
 import pytest

@@ -1,7 +1,5 @@
 """docs/how-to/restore.md, by its own blocks: rows on the real MySQL 5.7, and the files of a running app."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Rollouts on nodes that are killed while they change things, and are then resumed."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

@@ -1,7 +1,5 @@
 """The command on the lab, without `--yes`: a range, a refused gate, and the apply of a reviewed plan."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Each daemon gets a value that passes all checks and stops it, while a client uses the cluster."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

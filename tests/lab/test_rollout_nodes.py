@@ -1,7 +1,5 @@
 """All chapters on new nodes: what a plan shows, what the first apply changes, and that the next one changes nothing."""
 
-from __future__ import annotations
-
 import re
 
 import pytest

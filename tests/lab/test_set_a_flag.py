@@ -1,7 +1,5 @@
 """docs/how-to/change-a-cluster.md on nodes: each daemon gets the guide's setting, reports it, and loses it again."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

@@ -1,7 +1,5 @@
 """docs/how-to/nightly-backups.md, word for word: a new user who is not root, on a new machine with systemd."""
 
-from __future__ import annotations
-
 import shlex
 
 import pytest

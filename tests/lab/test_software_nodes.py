@@ -1,7 +1,5 @@
 """The part `software` and the parameter of that name, with the real rpm and yum of a node."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Iterator
 from pathlib import Path

@@ -5,8 +5,6 @@ that `Choice`; everything else that repairs the cluster is read from the termina
 a slow disk or a full kernel table.
 """
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

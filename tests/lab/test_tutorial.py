@@ -1,7 +1,5 @@
 """The commands of docs/tutorial.md, read from the page, do what it describes."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

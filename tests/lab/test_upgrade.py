@@ -1,7 +1,5 @@
 """Upgrades on the running cluster. The later versions are the lab's own packages under another number."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path

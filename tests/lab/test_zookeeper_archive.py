@@ -3,8 +3,6 @@
 The tests build on each other. The archive has Debian's jars, and the lab's zkServer.sh with Apache's paths.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import re

@@ -1,7 +1,5 @@
 """Chapter 1 on nodes: drift, a rolling restart, what a verification may write, and the diagnosis of real faults."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Print the mutants that the quick tests do not catch, and the score."""
 
-from __future__ import annotations
-
 import argparse
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Make mutants with the operators of Cosmic Ray. No file is written: a mutant is a copy of a module's text."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterable, Iterator

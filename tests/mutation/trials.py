@@ -1,7 +1,5 @@
 """Run collected tests in forked processes, with or without a mutant. A fork saves the seconds that imports take."""
 
-from __future__ import annotations
-
 import gc
 import multiprocessing
 import os

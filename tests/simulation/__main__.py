@@ -1,7 +1,5 @@
 """The long run: `python -m tests.simulation --scenarios 100000 --seed 1`."""
 
-from __future__ import annotations
-
 import gc
 import multiprocessing
 import sys

@@ -1,7 +1,5 @@
 """Gates that need two persons. The second one signs whatever is put before them, but must be asked."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook.engine.gates.request import GateRequest

@@ -1,7 +1,5 @@
 """The invariants of backups and restores, on top of those of every command."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator

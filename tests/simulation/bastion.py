@@ -3,8 +3,6 @@
 The product's routes and `ClusterLock.take` run. The model replaces the SSH servers and the lock of each host.
 """
 
-from __future__ import annotations
-
 import socket
 from contextlib import ExitStack, suppress
 from typing import Any

@@ -4,8 +4,6 @@ Both give a value for each place. A place is the host and the subject under whic
 The directory is read as docs/backup-format.md describes it.
 """
 
-from __future__ import annotations
-
 import base64
 import functools
 import gzip

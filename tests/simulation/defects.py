@@ -1,7 +1,5 @@
 """Defects that the product once had or could have, as patches. A search that misses one of them would miss its like."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Draw the moves of a scenario. The first alternative of each choice is the simplest, to which Hypothesis shrinks."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any

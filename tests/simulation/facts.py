@@ -1,7 +1,5 @@
 """The facts of a host of the model: its files, units, processes and containers, as a real host would show them."""
 
-from __future__ import annotations
-
 import functools
 import re
 from collections.abc import Iterator

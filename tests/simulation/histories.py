@@ -3,8 +3,6 @@
 `history_judge.py` has the invariants that hold after each run.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from random import Random

@@ -4,8 +4,6 @@
 `--no-rollback`. Each method states its further exceptions.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass

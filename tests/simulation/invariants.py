@@ -22,8 +22,6 @@
   MySQL and the registry, `test_own_chapters.py` drawn chapters.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 `python -m tests.simulation.journals` prints the differences, and `--renew` stores today's journals.
 """
 
-from __future__ import annotations
-
 import difflib
 import json
 import lzma

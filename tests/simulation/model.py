@@ -16,8 +16,6 @@ is due. It follows ZooKeeper 3.4.6, Mesos 0.28 and Marathon 1.1, as recorded in 
 - Marathon reads its znodes when it starts, and kills the tasks that they do not list.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -1,7 +1,5 @@
 """What can happen in a scenario: an edit of the parameters, an incident in the cluster, a command of the operator."""
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """What the daemons of the model answer: four-letter words, znodes, and the HTTP APIs of Mesos and Marathon."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, nullcontext

@@ -4,8 +4,6 @@ The site-wide directories and ports are decoys: every host overrides them with t
 differs from the others in a setting, which exposes the view of the wrong host.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 DECOY = "/site-wide"

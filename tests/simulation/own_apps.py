@@ -1,7 +1,5 @@
 """The operator's own apps, subject `4`: apps that come to share a directory, and versions that never start."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook.services.marathon.apps.shared_data import DataWriters

@@ -1,7 +1,5 @@
 """The parameter files of simulated sites, and what it means for the model to have the state that one describes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, fields

@@ -4,8 +4,6 @@ Everything above them is the product's own code. While the seams are in place, n
 and no process started.
 """
 
-from __future__ import annotations
-
 import functools
 import os
 import socket

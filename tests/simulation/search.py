@@ -1,7 +1,5 @@
 """Search with a plain random generator, and reduce a scenario that violates an invariant to what causes that."""
 
-from __future__ import annotations
-
 import random
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """The settings that histories change: where each is on a host, and which field of `Parameters` names it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

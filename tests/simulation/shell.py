@@ -4,8 +4,6 @@ No shell runs. A step is recognised by its class, and a read-only script by a pa
 from which the product plans and decides, as it does on real hosts.
 """
 
-from __future__ import annotations
-
 import functools
 import io
 import re

@@ -1,7 +1,5 @@
 """Make the product cheaper to run, without touching a decision: remember the results of pure functions."""
 
-from __future__ import annotations
-
 import functools
 import sys
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """A scenario: a cluster, the moves that happen to it, and the rerun that must converge at the end."""
 
-from __future__ import annotations
-
 import atexit
 import copy
 import functools

@@ -3,8 +3,6 @@
 The command runs once. At each point the process forks, and the child stops there. So no part of a run is repeated.
 """
 
-from __future__ import annotations
-
 import gc
 import os
 import pickle

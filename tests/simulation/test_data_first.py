@@ -1,7 +1,5 @@
 """All members of ZooKeeper are down, and only node3 has data."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Daemons start together only where none of their kind has ever run."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

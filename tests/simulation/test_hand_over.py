@@ -1,7 +1,5 @@
 """A member that leaves while it leads is stopped and started first. It runs afterwards, however that stop ends."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

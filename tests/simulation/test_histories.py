@@ -1,7 +1,5 @@
 """A few drawn histories, and those that have revealed a defect."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

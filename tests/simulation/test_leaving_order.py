@@ -1,7 +1,5 @@
 """Members that do not work leave first, because the change needs the votes of the others."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

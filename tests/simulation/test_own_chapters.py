@@ -1,7 +1,5 @@
 """An apply makes no change and meets no gate that its plan did not show, for drawn chapters of built-in steps."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from random import Random

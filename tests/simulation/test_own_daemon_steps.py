@@ -1,7 +1,5 @@
 """Plain services and packages for the cluster's daemons, as a user's chapter has them, judged by the invariants."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Iterator
 from copy import deepcopy

@@ -1,7 +1,5 @@
 """The apply of a plan needs no further approval unless another operator has changed the cluster since."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What chapter 1 sends to test ZooKeeper and Marathon, as the servers see it, against its plan and its summary."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

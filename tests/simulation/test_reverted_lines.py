@@ -1,7 +1,5 @@
 """A line that leaves `settings` brings back what the members had before it."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """What the guards of the cluster's daemons allow on the way back, judged by the invariants."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The short search: a state machine of Hypothesis, and the proof that the search finds known defects."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager

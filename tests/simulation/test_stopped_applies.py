@@ -1,7 +1,5 @@
 """An apply stops at each point, in each way. A new apply, which knows no record, must end the change."""
 
-from __future__ import annotations
-
 import copy
 import itertools
 from collections import Counter

@@ -1,7 +1,5 @@
 """The plan of an upgrade of Mesos names the restarts that follow the package, and the tasks that they may end."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Faults that show only at the next start: closed peer ports (subject `ports`), and a missing image (`image`)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`python -m tests.soak`, which `make soak` runs."""
 
-from __future__ import annotations
-
 import itertools
 import logging
 import signal

@@ -1,7 +1,5 @@
 """Read the directory of backups, as docs/backup-format.md describes it."""
 
-from __future__ import annotations
-
 import functools
 import gzip
 import hashlib

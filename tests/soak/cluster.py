@@ -1,7 +1,5 @@
 """The lab as the soak reaches it: nodes without SSH, and the services by their own protocols."""
 
-from __future__ import annotations
-
 import copy
 import socket
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Run the commands of the product, as an operator would, and collect what they left."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

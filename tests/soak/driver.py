@@ -1,7 +1,5 @@
 """Perform the rounds of a soak, and end with a cluster that has the lab's own parameters again."""
 
-from __future__ import annotations
-
 import shlex
 import time
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Inject and heal faults on the nodes of the lab, and act as the somebody else who scales or pushes."""
 
-from __future__ import annotations
-
 import socket
 import time
 

@@ -1,7 +1,5 @@
 """Read the journal of a record and follow its chain, as docs/record-format.md describes them."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from datetime import datetime

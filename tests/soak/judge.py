@@ -4,8 +4,6 @@ The observer sees samples, on a machine that may be overloaded. So a rule report
 two samples an event took place, and an outage counts only if many attempts failed in it.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -1,7 +1,5 @@
 """Everything that a soak saw, as data. Times are seconds since the epoch, on the clock that journals use."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Literal, Self

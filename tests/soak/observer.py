@@ -3,8 +3,6 @@
 Daemons and tasks are read from the processes of the nodes, so they are seen while no master leads.
 """
 
-from __future__ import annotations
-
 import itertools
 import threading
 import time

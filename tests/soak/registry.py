@@ -1,7 +1,5 @@
 """The tags that the soak pushes to the lab's registry, and reads there, by the registry's own protocol."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import json

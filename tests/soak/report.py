@@ -1,7 +1,5 @@
 """The texts of a soak: its timeline, its counts and its violations."""
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from collections.abc import Iterable, Iterator

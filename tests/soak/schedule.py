@@ -1,7 +1,5 @@
 """The rounds of a soak. They follow from the seed alone, whatever the cluster answers."""
 
-from __future__ import annotations
-
 import itertools
 import random
 from collections.abc import Callable, Iterator, Mapping

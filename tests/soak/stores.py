@@ -1,7 +1,5 @@
 """The two stores to which the observer writes numbers. A number whose write failed may be there or not."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 

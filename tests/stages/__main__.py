@@ -1,7 +1,5 @@
 """`python -m tests.stages STAGE…`, which `make test-all` runs."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

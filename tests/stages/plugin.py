@@ -1,7 +1,5 @@
 """A plugin of pytest that keeps the result of each test file, and leaves out the files that have passed."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """The results of one stage for one commit and one version of Python, as lines of JSON in build/test-all/."""
 
-from __future__ import annotations
-
 import json
 import platform
 import subprocess

@@ -1,7 +1,5 @@
 """Limit where a process may write, also as root. Source: landlock(7), and Linux's include/uapi/linux/landlock.h."""
 
-from __future__ import annotations
-
 import ctypes
 import os
 import struct

@@ -1,7 +1,5 @@
 """What keeps a DataFrame from being used as pandas."""
 
-from __future__ import annotations
-
 import ast
 import re
 from typing import Any

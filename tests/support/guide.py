@@ -1,7 +1,5 @@
 """The code blocks of the guides, so that a test runs them word for word."""
 
-from __future__ import annotations
-
 import re
 import textwrap
 

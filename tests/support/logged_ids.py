@@ -1,7 +1,5 @@
 """The causes of the catalogue that log lines reveal."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from runbook.cluster.causes import Area, logged

@@ -1,7 +1,5 @@
 """Keeps unit tests from opening SSH connections to the made-up addresses of their sites."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Callable
 from typing import Any

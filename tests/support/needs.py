@@ -9,8 +9,6 @@ Such a test is `slow`. It is skipped where its need is not met, which fails in C
     pytest.param("busybox", marks=needs_program("busybox").marks)
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from dataclasses import dataclass

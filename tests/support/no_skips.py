@@ -1,7 +1,5 @@
 """`pytest -p tests.support.no_skips`: a skipped test or module fails. CI and `make test-all` use it."""
 
-from __future__ import annotations
-
 from collections.abc import Generator
 
 import pytest

@@ -3,8 +3,6 @@
 The simulation's servers and those of the lab report what they receive as `Write`s. No code of the product judges them.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Which tests may be repeated after a failure. A second try hides a step that converges only on its second run."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

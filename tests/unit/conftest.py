@@ -1,7 +1,5 @@
 """Fixtures of the tests of the SSH core: hosts on the loopback, and this machine's shells as a host."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

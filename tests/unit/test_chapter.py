@@ -1,7 +1,5 @@
 """Chapters: sections whose outcomes follow from their events, the record, and the lock."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Threads may decode into the same class at once, as they do when all hosts' notes are read."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Named errors as a notebook shows them."""
 
-from __future__ import annotations
-
 import sys
 
 import pytest

@@ -1,7 +1,5 @@
 """Events: every observer gets them, with secrets masked."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

@@ -1,7 +1,5 @@
 """A page whose real kernel is shut down: its action is completed, and its record is closed."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """`runbook images save` with a fake Docker: what it saves, keeps and reports."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`from runbook import …`: the import changes nothing, and each name has an example that runs."""
 
-from __future__ import annotations
-
 import gc
 import re
 import subprocess

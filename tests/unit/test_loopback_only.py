@@ -1,7 +1,5 @@
 """The guard against SSH to foreign addresses. It wraps a double here, so nothing connects."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

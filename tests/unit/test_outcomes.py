@@ -1,7 +1,5 @@
 """Outcomes of steps, checks and sections, and the lines that describe them."""
 
-from __future__ import annotations
-
 import difflib
 
 import pytest

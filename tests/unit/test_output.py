@@ -1,7 +1,5 @@
 """The output of notebooks: every line arrives, and a stalled reader stops no kernel."""
 
-from __future__ import annotations
-
 import io
 import os
 import re

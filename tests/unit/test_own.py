@@ -1,7 +1,5 @@
 """Chapters, operations, gates and parameters of a user's own, in a working directory."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterator

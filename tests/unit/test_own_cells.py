@@ -1,7 +1,5 @@
 """What counts for a chapter besides its sections. tests/unit/rollout/test_entries.py runs that in kernels."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

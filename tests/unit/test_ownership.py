@@ -1,7 +1,5 @@
 """What a command leaves on this machine is for the owner of its directory, or for a group that shares it."""
 
-from __future__ import annotations
-
 import os
 import stat
 from pathlib import Path

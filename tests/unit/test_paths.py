@@ -1,7 +1,5 @@
 """Which files a command finds without being given them, and whose programs it runs."""
 
-from __future__ import annotations
-
 import importlib
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """A pipeline in each shell that a host may have."""
 
-from __future__ import annotations
-
 import subprocess
 
 import pytest

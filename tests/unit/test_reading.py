@@ -1,7 +1,5 @@
 """The `show_` sections of a chapter that is not open: no lock, no record, no change, and nothing left open."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

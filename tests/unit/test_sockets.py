@@ -1,7 +1,5 @@
 """Directories for Unix sockets if TMPDIR is a long path, as batch systems set it."""
 
-from __future__ import annotations
-
 import os
 import socket
 import tempfile

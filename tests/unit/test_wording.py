@@ -1,7 +1,5 @@
 """Numbers as people write them."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook._util.wording import clock, duration, first, megabytes, plural, size

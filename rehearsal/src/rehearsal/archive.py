@@ -1,7 +1,5 @@
 """Tar archives for images and containers. The same content always gives the same bytes."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import tarfile

@@ -1,7 +1,5 @@
 """The files of a lab: keys, packages, images, and the data of its own Docker engine, if it has one."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from dataclasses import dataclass

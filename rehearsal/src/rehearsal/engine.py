@@ -5,8 +5,6 @@ forwarding, and has no default bridge, so that it can run beside other engines. 
 line, which names the lab's configuration file: the pid in a stale pid file may belong to another process.
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import os

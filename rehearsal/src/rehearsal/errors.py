@@ -1,7 +1,5 @@
 """The error of the lab."""
 
-from __future__ import annotations
-
 import click
 
 

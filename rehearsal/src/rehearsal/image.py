@@ -1,7 +1,5 @@
 """The node image: Debian bookworm with the additions of node/Dockerfile."""
 
-from __future__ import annotations
-
 import io
 import os
 import shutil

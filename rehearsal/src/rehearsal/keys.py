@@ -1,7 +1,5 @@
 """SSH keys and passwords of a lab. They are created before the nodes, so that known_hosts is right from the start."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import shutil

@@ -1,7 +1,5 @@
 """The network of a lab: a part of TEST-NET-2 that nothing else on this machine uses."""
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterator, Sequence
 from pathlib import Path

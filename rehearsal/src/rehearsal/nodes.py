@@ -1,7 +1,5 @@
 """The nodes of a lab: containers that boot like machines."""
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import socket

@@ -1,7 +1,5 @@
 """The parameter file of a lab. Its nodes have the roles of the document's three hosts."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from pathlib import Path

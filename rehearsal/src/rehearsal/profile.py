@@ -9,8 +9,6 @@ To imitate another difference, add a rule and its source to the program's shim i
 Options of coreutils are in the table ../lib/coreutils.sh.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

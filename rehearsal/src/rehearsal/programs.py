@@ -10,8 +10,6 @@
 | `mysql.tar.gz`, `registry.tar.gz`, `registry_web.tar.gz` | the lab's image, by the output of `docker save`, gzipped |
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import tarfile

@@ -1,7 +1,5 @@
 """Which program a lab has for each system, and whether that is the real one or a double."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass

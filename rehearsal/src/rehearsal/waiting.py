@@ -1,7 +1,5 @@
 """Waiting for a condition, for work in the background, and for other labs on this machine."""
 
-from __future__ import annotations
-
 import errno
 import socket
 import threading

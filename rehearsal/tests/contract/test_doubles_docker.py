@@ -1,7 +1,5 @@
 """Docker tasks on mesos-slave, with a docker command that runs `sleep` (fake_docker.sh)."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """How masters and slaves of Mesos 0.28.0 fail (tests/payloads/README.md), with shorter timeouts."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -3,8 +3,6 @@
 Sources: Marathon's documentation, 'REST API', and the classes of 1.1.1 that the tests name.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Marathon's REST API for deployments, tasks and the queue."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

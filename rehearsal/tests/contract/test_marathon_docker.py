@@ -1,7 +1,5 @@
 """Docker apps, with a docker command that runs `sleep` (fake_docker.sh)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from pathlib import Path

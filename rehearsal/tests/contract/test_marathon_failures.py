@@ -1,7 +1,5 @@
 """What Marathon does when something ends. Each test has a cluster of its own."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

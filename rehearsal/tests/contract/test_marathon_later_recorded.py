@@ -3,8 +3,6 @@
 Each test starts with no app and no group.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

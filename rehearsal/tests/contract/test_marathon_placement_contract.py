@@ -1,7 +1,5 @@
 """Where Marathon starts tasks, and what health checks decide."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -3,8 +3,6 @@
 Each test starts with no app and no group, so that lists and service ports are the recorded ones.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Marathon's leader, info and events, and requests through a standby."""
 
-from __future__ import annotations
-
 import threading
 from typing import Any
 

@@ -1,7 +1,5 @@
 """`marathon` from PyPI, a client library of another project, works with Marathon and so with its double."""
 
-from __future__ import annotations
-
 import collections
 import collections.abc
 import threading

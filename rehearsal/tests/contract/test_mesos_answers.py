@@ -1,7 +1,5 @@
 """Refusals and redirects of a mesos-master, compared with recorded answers of Mesos 0.28.0. They change nothing."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """The answers of the later Mesos, compared with the recordings in tests/payloads/mesos-1.11.0/http (see replay.py)."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from pathlib import Path

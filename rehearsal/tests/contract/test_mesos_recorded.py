@@ -1,7 +1,5 @@
 """The answers of Mesos, compared with the recordings in tests/payloads/mesos-0.28.0/http (see replay.py)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Mesos' scheduler HTTP API, compared with a recorded conversation, and beyond what that shows."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The HTTP endpoints of a mesos-slave 0.28: fields and types as recorded, and what they mean."""
 
-from __future__ import annotations
-
 import pytest
 import requests
 from rehearsal_support.clusters import Cluster, Workload

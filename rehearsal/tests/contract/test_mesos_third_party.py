@@ -1,7 +1,5 @@
 """pymesos, a client library of another project, on the scheduler HTTP API."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

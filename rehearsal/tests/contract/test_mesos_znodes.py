@@ -1,7 +1,5 @@
 """The znodes of mesos-masters 0.28, as recorded."""
 
-from __future__ import annotations
-
 import json
 import re
 import socket

@@ -1,7 +1,5 @@
 """The Mesos cluster that contract tests ask, and a ZooKeeper for the doubles."""
 
-from __future__ import annotations
-
 import subprocess
 import tempfile
 import uuid

@@ -12,8 +12,6 @@ Otherwise the doubles run on the loopback interface, with a ZooKeeper in the lab
 RUNBOOK_CONTRACT_ZOOKEEPER (`host:port`). The commands of real programs replace the doubles (programs.py).
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator

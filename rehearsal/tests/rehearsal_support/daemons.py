@@ -1,7 +1,5 @@
 """Masters and slaves of Mesos as processes on the loopback interface: doubles, or real ones (programs.py)."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -1,7 +1,5 @@
 """A small framework on Mesos' scheduler HTTP API."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

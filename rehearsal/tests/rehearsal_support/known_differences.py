@@ -1,7 +1,5 @@
 """Where a replay may differ from its recording. An entry that names a recording which does not differ fails."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -1,7 +1,5 @@
 """Instances of Marathon as processes on the loopback interface, and requests to a Marathon."""
 
-from __future__ import annotations
-
 import json
 import re
 import signal

@@ -1,7 +1,5 @@
 """The programs that contract tests start: doubles, or the real ones whose commands environment variables name."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """The programs of which exchanges are recorded, and the parts of their answers that differ from run to run."""
 
-from __future__ import annotations
-
 from rehearsal_support.replay import Program
 
 MARATHON = Program(

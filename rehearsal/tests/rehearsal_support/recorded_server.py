@@ -1,7 +1,5 @@
 """An HTTP server that gives recorded answers (replay.py) to the runbook's clients."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Iterable, Iterator

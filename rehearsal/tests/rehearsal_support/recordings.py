@@ -1,7 +1,5 @@
 """Answers that were recorded from real programs, in tests/payloads."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A connection that a test can cut."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Callable, Iterator

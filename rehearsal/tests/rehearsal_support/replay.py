@@ -8,8 +8,6 @@ With RUNBOOK_CONTRACT_RECORD=1, request and answer are written to `tests/payload
 Otherwise they are compared with that file. A difference fails the test, unless `known_differences.py` names it.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

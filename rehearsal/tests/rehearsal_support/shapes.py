@@ -1,7 +1,5 @@
 """The shape of recorded JSON: which fields there are, which of them always, and their types."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Any

@@ -1,7 +1,5 @@
 """A tree of znodes in the form of an exchange (replay.py)."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Values that pass `--help`, and end a double at its start. Each double names its sources."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

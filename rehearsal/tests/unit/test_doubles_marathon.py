@@ -1,7 +1,5 @@
 """The double of Marathon without a cluster: deployments, placement, launches, flags, and its start script."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

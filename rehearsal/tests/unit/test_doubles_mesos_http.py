@@ -1,7 +1,5 @@
 """HTTP, streams of events and log files of the Mesos doubles."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Iterator

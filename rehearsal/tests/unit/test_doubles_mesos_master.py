@@ -1,7 +1,5 @@
 """What the double of mesos-master does after a time that Mesos does not let a contract test shorten."""
 
-from __future__ import annotations
-
 import time
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The double of mesos-slave: Docker, recovery, executors; and the scripts that start the Mesos doubles."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

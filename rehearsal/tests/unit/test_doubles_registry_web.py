@@ -1,7 +1,5 @@
 """The double of the registry web UI: its variables, its pages, and how it reports problems."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The comparison of exchanges with their recordings (replay.py)."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable
 from fnmatch import fnmatch

@@ -1,7 +1,5 @@
 """Resources in the forms that Mesos uses."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Archives for images and containers, which depend only on names and content."""
 
-from __future__ import annotations
-
 import io
 import tarfile
 from pathlib import Path

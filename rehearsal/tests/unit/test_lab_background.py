@@ -1,7 +1,5 @@
 """Work that runs beside the build of the node image."""
 
-from __future__ import annotations
-
 import threading
 from concurrent.futures import CancelledError
 

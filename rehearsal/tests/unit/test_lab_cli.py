@@ -1,7 +1,5 @@
 """`runbook lab` on a machine without a lab."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 

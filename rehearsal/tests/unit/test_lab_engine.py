@@ -1,7 +1,5 @@
 """The Docker engine of a lab: how it is found, started and installed, and what is reported if that fails."""
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

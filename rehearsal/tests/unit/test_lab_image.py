@@ -1,7 +1,5 @@
 """The node images of labs that share an engine."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import cast
 

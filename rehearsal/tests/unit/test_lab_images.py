@@ -1,7 +1,5 @@
 """The recipes of image archives, and their names in the archives."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

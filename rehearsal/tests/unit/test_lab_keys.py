@@ -1,7 +1,5 @@
 """The keys and passwords of a lab, read by paramiko as runbook does."""
 
-from __future__ import annotations
-
 import stat
 from pathlib import Path
 

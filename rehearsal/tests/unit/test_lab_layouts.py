@@ -1,7 +1,5 @@
 """The scripts of the layouts, and the init of a node without systemd. tests/lab/test_layouts.py runs them on nodes."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

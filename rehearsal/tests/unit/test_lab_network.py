@@ -1,7 +1,5 @@
 """The addresses of labs, which must not overlap anything else on the machine."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import threading

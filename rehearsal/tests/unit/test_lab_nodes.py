@@ -1,7 +1,5 @@
 """The capabilities of nodes, and the limits of a lab."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

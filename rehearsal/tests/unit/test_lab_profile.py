@@ -4,8 +4,6 @@ The expected messages are from the sources that each shim names. The tests run t
 instead of /opt/centos7, with doubles of the programs behind them where their output matters.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """The programs that a user supplies for a lab, and their rows in `lab status`."""
 
-from __future__ import annotations
-
 import gzip
 import json
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The recipes of packages, and the repository that yum reads."""
 
-from __future__ import annotations
-
 import io
 import re
 import tarfile

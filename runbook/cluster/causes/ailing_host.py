@@ -1,7 +1,5 @@
 """Read the facts of a host that may be in trouble, waiting only once for a host or program that hangs."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterable, Sequence
 

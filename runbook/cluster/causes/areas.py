@@ -1,7 +1,5 @@
 """The areas of a cluster in which a trouble can lie, and which of them depend on which."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from enum import StrEnum
 

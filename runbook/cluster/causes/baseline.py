@@ -1,7 +1,5 @@
 """The baseline: the numbers measured by the site's previous check, for comparison with the current ones."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

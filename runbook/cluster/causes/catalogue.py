@@ -1,7 +1,5 @@
 """Collect the rules of all services, and the causes that they can find."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 from importlib import import_module

@@ -1,7 +1,5 @@
 """A known cause of trouble: its stable id, its hint, and its source."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """Translate the commands of findings, which are written for systemd, for hosts without it, such as Ubuntu 14.04."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

@@ -4,8 +4,6 @@ While rules run, a read of something new raises `NotReadYet`. The caller collect
 at once, and runs the interrupted rules again. So the number of round trips is that of the longest chain of reads.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from contextlib import contextmanager

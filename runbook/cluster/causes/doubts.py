@@ -1,7 +1,5 @@
 """Decide which findings are unproven because a request got no answer (a *gap*), and which gaps to report instead."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 

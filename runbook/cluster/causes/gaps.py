@@ -1,7 +1,5 @@
 """Record which requests of a rule got no answer (*gaps*), even if the rule handles the error itself."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Sort findings into root causes and the consequences that they explain."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The thresholds of the check. Each is a parameter of the notebook with the same name and default."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

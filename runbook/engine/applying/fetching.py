@@ -5,8 +5,6 @@ facts of one kind that one run of that script answers. A *reading* (`HostFacts`)
 fetches a missing one when it is asked. A *piece* is a part of an execution's script, and a *frame* is its output.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """Compute *marks*: hashes of file states, by which the apply of a plan detects edits since that plan."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from runbook.engine.gates.limit import LISTING, FileMarks, short_hash

@@ -4,8 +4,6 @@ Each step has a `StepRun`. A step is *open* until it has a result. Each result i
 at once, so every method that sets one may raise RecordError.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Sequence
 

@@ -6,8 +6,6 @@ these are no foreign edits. A *broad* change, such as a package, may alter any f
 one host that one SSH execution makes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 

@@ -7,8 +7,6 @@ applies, before that step (`plan_wave`). A plan goes on, and marks the result as
 Nothing here changes a host, though a step may fetch a further fact. Results are written to the journal at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from itertools import takewhile

@@ -16,8 +16,6 @@ changes, for a rollback (`undo_log.py`). `HostRun` only coordinates these parts:
 - `script_runner.py` sends scripts, and decides whether to reconnect.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import takewhile

@@ -1,7 +1,5 @@
 """Let Ctrl-C, or JupyterLab's stop button, end a call at a safe point: never between a restart and its verdict."""
 
-from __future__ import annotations
-
 import signal
 import sys
 import threading

@@ -4,8 +4,6 @@ A script consists of *pieces*. The key of a step's piece ends with the index of 
 *transcript* of an execution has a *frame* for each piece that began: its output and, if it ended, its exit status.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ and a *frame* is its output with its exit status; both have the same key, such a
 directory with the journal of a rollout.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 

@@ -6,8 +6,6 @@ host, which confirms it. For two steps of which only the first has a change, the
     the change of step 0, the facts of steps 0 and 1, the probe of step 0, the probe of step 1
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import takewhile

@@ -8,8 +8,6 @@ before a change. A *reviewed plan* is an earlier plan that approves gates in adv
 Every change on a host passes `Waves`, whichever chapter, range or call it comes from.
 """
 
-from __future__ import annotations
-
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """What the operator approved on the command line: gates by their names, or the consequences in a reviewed plan."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from runbook.engine.gates.limit import PlanLimit

@@ -4,8 +4,6 @@ An approval is bound to the question and the table of its gate, which name every
 and is part of no hash.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

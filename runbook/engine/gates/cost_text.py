@@ -1,7 +1,5 @@
 """The cost of a gate as lines: in a plan, at a prompt, in a refusal, in a dialog and in a report."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace

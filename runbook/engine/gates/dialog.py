@@ -7,8 +7,6 @@ Without subshells the answer is typed, because standard input has a channel of i
 After the answer, static HTML replaces the dialog, so that the saved notebook shows it without the widget.
 """
 
-from __future__ import annotations
-
 import html
 import threading
 from datetime import UTC, datetime

@@ -13,8 +13,6 @@ Diffs are compared by the hashes of their lines, and files by *marks*: hashes of
 paths, or other subjects such as apps, that it alters.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager

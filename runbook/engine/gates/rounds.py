@@ -3,8 +3,6 @@
 `Waves` keeps the same rule for steps on many hosts at once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 

@@ -1,7 +1,5 @@
 """The tasks and containers behind the ids in a gate's consequence."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass

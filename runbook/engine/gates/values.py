@@ -1,7 +1,5 @@
 """The values that a gate asks about, as `former → new`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

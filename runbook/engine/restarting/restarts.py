@@ -9,8 +9,6 @@ first write of a file for it until it is confirmed or rolled back, and *revocabl
 journal and on the host. `restart_verdict.py` has the rules by which a restart counts as failed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace

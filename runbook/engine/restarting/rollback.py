@@ -11,8 +11,6 @@ daemon that works. Then the daemon is started, because a slave has little time. 
 check, which may take minutes, comes last. Each part finds nothing to do if an earlier attempt has done it.
 """
 
-from __future__ import annotations
-
 import itertools
 import math
 from collections.abc import Callable, Collection, Sequence

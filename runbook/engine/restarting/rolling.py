@@ -7,8 +7,6 @@ approval by the operator.
 A daemon that has never run on any host has no quorum and no task to lose, so its hosts share one turn.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial

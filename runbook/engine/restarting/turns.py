@@ -4,8 +4,6 @@ A rolling change gives each host a *turn*, in which it is changed. The next turn
 (*well* in the names here). A check evaluates a claim once and changes nothing; the caller does the waiting.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

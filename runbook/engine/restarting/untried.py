@@ -1,7 +1,5 @@
 """Roll back *untried* files, whose restart did not follow, so that no crash or boot starts a daemon with them."""
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence

@@ -15,8 +15,6 @@ The signatures stay on the host, because the hash of a short file can reveal a p
 restore drift whose activation would need approval.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field

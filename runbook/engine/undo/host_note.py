@@ -7,8 +7,6 @@ daemon has come back healthy with it.
 docs/record-format.md describes the format. Only root can read the file: a former setting may be a secret.
 """
 
-from __future__ import annotations
-
 import json
 import stat
 from dataclasses import asdict, replace

@@ -15,8 +15,6 @@ A change passes these stages. The methods of `HostUndo` return the state after e
 The names of the fields are the keys of the state file and of the journal, so they cannot change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum

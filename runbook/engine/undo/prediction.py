@@ -1,7 +1,5 @@
 """What a plan adds to a summary: that it depends on an earlier step, and that the change has no way back."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from runbook.engine.change import Change

@@ -9,8 +9,6 @@ The state file says what was true when a run stopped. People restart, reboot and
 apply stores what that returns. Nothing in this module changes a host or its arguments.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 

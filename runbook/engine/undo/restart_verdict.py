@@ -10,8 +10,6 @@ A check of a daemon's health takes time, so it is made only if it decides:
 3. `judge_restart` gives the verdict.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 

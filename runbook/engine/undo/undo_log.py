@@ -8,8 +8,6 @@ A *record* is the name of one rollout; what another record has done is *foreign*
 its step. A *wave* is a group of changes that one SSH execution makes, and a *piece* is a part of its script.
 """
 
-from __future__ import annotations
-
 import json
 import threading
 import time

@@ -1,7 +1,5 @@
 """Add two helper services to an app's Compose file: one fills its volumes, and one checks them before the start."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from runbook.export.data import FILL, check_script, data_volumes, note_move

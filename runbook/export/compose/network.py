@@ -3,8 +3,6 @@
 A *way* is one old host and port at which clients reached an app (`reach.py`).
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from runbook.export import mentions

@@ -1,7 +1,5 @@
 """Translate a container's resources and its `docker run` options into the settings of a Compose service."""
 
-from __future__ import annotations
-
 import math
 import re
 from typing import Any

@@ -3,8 +3,6 @@
 Source: compose-spec/compose-spec. A secret is a variable of the environment in which Compose runs.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from dataclasses import dataclass, field

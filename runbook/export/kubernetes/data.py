@@ -3,8 +3,6 @@
 A StatefulSet uses an existing claim with the name TEMPLATE-SET-ORDINAL (source: `stateful_set_utils.go` of Kubernetes).
 """
 
-from __future__ import annotations
-
 import posixpath
 from dataclasses import dataclass
 from typing import Any

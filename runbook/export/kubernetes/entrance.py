@@ -5,8 +5,6 @@ Sources: kubernetes/api (`networking/v1`); the Gateway API's definitions of Gate
 `docs/examples/rewrite/README.md`. `tests/lab/test_export_reach.py` runs Traefik.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from runbook.export.causes import BALANCER, DETAIL, EXPOSURE

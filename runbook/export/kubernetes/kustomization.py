@@ -4,8 +4,6 @@ The patches are a Component: Kustomize refuses an overlay that lies inside its b
 export's own directory includes them, and so does every overlay that uses it as a base.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from pathlib import Path

@@ -10,8 +10,6 @@ Source: kubernetes/api (`core/v1`, `discovery/v1`).
 | the name of a virtual address | its ports |
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Build the CoreDNS rules that resolve the old names of apps to their Services."""
 
-from __future__ import annotations
-
 from runbook.export.addresses import AddressBook
 from runbook.export.plan import ExportPlan
 

@@ -3,8 +3,6 @@
 Sources: Marathon's `Constraints.scala` and `ResourceMatcher.scala`.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

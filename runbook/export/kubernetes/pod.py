@@ -1,7 +1,5 @@
 """Build the pod of a workload: containers, probes and volumes. Source: kubernetes/api, `core/v1/types.go`."""
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable

@@ -1,7 +1,5 @@
 """Translate Marathon's upgrade strategy into that of a Deployment. Source: Marathon's `TaskReplaceActor.scala`."""
 
-from __future__ import annotations
-
 import math
 from pathlib import Path
 from typing import Any

@@ -3,8 +3,6 @@
 Source: kubernetes/api (`apps/v1`, `core/v1`).
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Read the network mode and the ports of an app. The sources are those of `reading`."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 

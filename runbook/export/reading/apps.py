@@ -1,7 +1,5 @@
 """Read an app of Marathon 1.1 to 1.11. The sources are those of `reading`, and Mesos' `src/docker/docker.cpp`."""
 
-from __future__ import annotations
-
 import math
 import posixpath
 from collections.abc import Mapping

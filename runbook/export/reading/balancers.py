@@ -3,8 +3,6 @@
 Sources: marathon-lb's `marathon_lb.py` and `config.py`; Traefik 1.7, `docs/configuration/backends/marathon.md`.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 

@@ -4,8 +4,6 @@ Sources: Marathon's RAML types of 1.4 to 1.11, `AppDefinition.scala` of 1.1.1, `
 `EnvironmentHelper.scala` and `Constraints.scala`; Mesos' `src/launcher/fetcher.cpp`.
 """
 
-from __future__ import annotations
-
 import itertools
 import posixpath
 import re

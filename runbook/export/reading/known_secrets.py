@@ -1,7 +1,5 @@
 """Collect the secret values of definitions, and find the same values in other fields and other apps."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any

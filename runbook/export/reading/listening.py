@@ -4,8 +4,6 @@ On the network of its host, or with a containerPort of 0, Marathon only offers a
 The program may ignore it. Source: Marathon's `TaskBuilder.scala` and `docs/docs/ports.md`.
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Collection, Sequence

@@ -1,7 +1,5 @@
 """Read a pod of Marathon 1.4 to 1.11. Sources: Marathon's `pod.raml`, `podContainer.raml`, `TaskGroupBuilder.scala`."""
 
-from __future__ import annotations
-
 import math
 import posixpath
 import shlex

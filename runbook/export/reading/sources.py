@@ -3,8 +3,6 @@
 The clients are imported only for the source that needs them: an export from files loads none.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Record in the ledger the fields that no target has. One with Marathon's default value counts as mapped."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

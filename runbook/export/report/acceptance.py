@@ -1,7 +1,5 @@
 """Check the entries of the decision `accept` against the report. Accepting never changes a written file."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 

@@ -4,8 +4,6 @@ An app that has moved reaches those on Marathon through the export. The other di
 order avoids it.
 """
 
-from __future__ import annotations
-
 import msgspec
 
 from runbook.export.addresses import AddressBook

@@ -1,7 +1,5 @@
 """Format the report for one screen of a terminal. With many apps, the details are left to the HTML page."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from runbook._util.wording import first, plural

@@ -1,7 +1,5 @@
 """Build the report of an export, for the terminal, as HTML and as JSON. It contains no secret."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Sequence
 from pathlib import Path

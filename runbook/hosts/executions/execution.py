@@ -1,7 +1,5 @@
 """One script, request or SQL statement with its result. The readers of records use this too, so it imports little."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum

@@ -4,8 +4,6 @@ The engine, `Hosts.run_recorded`, the streams that write and the HTTP client do 
 Nothing here raises RecordError, because a change that has begun must reach its end (`records/event_writer.py`).
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

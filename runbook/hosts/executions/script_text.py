@@ -4,8 +4,6 @@ Everything that is shown was sent. What is left out is decided by the script's s
 scripts of a user's steps, and for secrets that the parameters do not declare.
 """
 
-from __future__ import annotations
-
 import re
 from functools import lru_cache
 

@@ -1,7 +1,5 @@
 """Executions for people: each script once, with the hosts that gave the same answer, as HTML and as lines."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field

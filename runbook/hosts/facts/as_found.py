@@ -5,8 +5,6 @@ A step asks `host.as_found` about each difference that a working host may have. 
 are decided by one line of code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 

@@ -5,8 +5,6 @@ Once closed, it keeps nothing until it is opened again, because daemons may stil
 kept. docs/architecture.md, "Reading each fact once", tells who gets kept facts.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping

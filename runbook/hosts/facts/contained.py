@@ -3,8 +3,6 @@
 Sources: Mesos' `docker/docker.cpp` (the variables of a task's container).
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 Sources: those of `docker.py`; `registry/storage/paths.go` of distribution.
 """
 
-from __future__ import annotations
-
 import base64
 import io
 import tarfile

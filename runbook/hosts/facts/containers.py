@@ -1,7 +1,5 @@
 """Docker's containers. The sources are those of `docker.py`."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime

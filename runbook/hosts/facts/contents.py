@@ -1,7 +1,5 @@
 """What large files and directories contain, without fetching them. Sources: head(1), grep(1)."""
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Find the process of a daemon, and the unit that controls it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The space of file systems. Sources: df(1) and du(1) of coreutils 8.22; xfs_info(8)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

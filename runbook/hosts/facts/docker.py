@@ -4,8 +4,6 @@ Sources: Docker's CLI reference; answers of 20.10.24 (tests/payloads/docker-20.1
 which stops at the first container that does not exist.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from abc import abstractmethod

@@ -3,8 +3,6 @@
 Sources: dpkg-query(1), dpkg(1); answers of dpkg 1.21 (tests/payloads/dpkg-1.21/).
 """
 
-from __future__ import annotations
-
 import re
 
 from runbook.hosts.facts.fact import FactUnknown, Fetched, Missing, Unknown

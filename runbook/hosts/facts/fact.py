@@ -11,8 +11,6 @@ script. There are three answers, so that an error is never taken for "does not e
 To write a fact, subclass `SingleFact`. Subclass `Fact` if one run of the script can answer many questions.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields

@@ -1,7 +1,5 @@
 """Files and directories: their status, content, digest and SELinux label. Paths must be absolute."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Mapping, Sequence

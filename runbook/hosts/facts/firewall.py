@@ -1,7 +1,5 @@
 """The packet filter of a host, and which rules discard a packet. Sources: iptables(8); iptables-extensions(8)."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Output in the form `key=value`, as `systemctl show` and the probes of steps print it."""
 
-from __future__ import annotations
-
 from runbook.errors import StepFailed
 
 

@@ -3,8 +3,6 @@
 Source: answers of ss 3.10 (tests/payloads/centos7/). It labels UDP sockets `tcp`, so the state tells the protocol.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Container, Mapping
 from dataclasses import dataclass, field

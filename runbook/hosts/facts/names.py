@@ -1,7 +1,5 @@
 """The addresses of a host, and those that names have on it. Sources: getent(1); ip-address(8)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Sources: stout's `flags.hpp` (Mesos); Scallop (Marathon); Go's `pflag` (Docker).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

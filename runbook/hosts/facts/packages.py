@@ -4,8 +4,6 @@ Sources: rpm(8); answers of rpm 4.11.3 (tests/payloads/centos7/). With a broken 
 calls every package "not installed".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ Sources: find(1) of findutils 4.5.11; grep(1). With -z and -Z, grep prints each 
 file's name and a NUL. So no content can pass for a name, and the files of /proc, which have no size, are read too.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections import Counter, defaultdict

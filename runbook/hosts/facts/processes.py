@@ -1,7 +1,5 @@
 """The processes of a host, also those in its containers. Sources: proc(5); namespaces(7)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

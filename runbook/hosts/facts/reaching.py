@@ -1,7 +1,5 @@
 """Whether a host can connect to another. Source: bash(1), /dev/tcp."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A published port accepts connections even if no process listens behind it (docke
 as an answer. Hosts need no curl: bash opens the connection through /dev/tcp. Sources: bash(1); nsenter(1).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from runbook.hosts.facts.fact import Fetched, SingleFact

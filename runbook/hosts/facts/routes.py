@@ -1,7 +1,5 @@
 """The IPv4 routes of a host's main table. Source: proc(5)."""
 
-from __future__ import annotations
-
 from ipaddress import IPv4Address, IPv4Network
 
 from runbook.hosts.facts.files import text_of

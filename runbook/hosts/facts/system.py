@@ -1,7 +1,5 @@
 """The host as a whole: its names, its clock, its users, its programs, and what the runbook can do there."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Sources: systemctl(1); answers of systemd 219-19 and 219-78 (tests/payloads/centos7/).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The users of a host, and the files to which they have access. Sources: getent(1); runuser(1); su(1); test(1)."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Sequence
 from dataclasses import dataclass

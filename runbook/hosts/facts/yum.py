@@ -3,8 +3,6 @@
 Sources: yum(8), yum.conf(5); runs of yum 3.4.3 (tests/payloads/yum-3.4.3).
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Log in on a connection whose host key is verified: with keys, with a password, or with both (RFC 4252, RFC 4256)."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Sequence
 from contextlib import closing

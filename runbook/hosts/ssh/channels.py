@@ -1,7 +1,5 @@
 """Waiting for a channel of paramiko, and ending it."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager

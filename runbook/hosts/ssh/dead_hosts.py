@@ -4,8 +4,6 @@ A host is dead if its SSH server is silent (`silence.py`), and so are its ZooKee
 server alone is not enough: its port may be filtered, and services outlive their sshd.
 """
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections import defaultdict

@@ -1,7 +1,5 @@
 """fabric's part of a connection. It is imported at the first login, which a command may never need."""
 
-from __future__ import annotations
-
 from functools import cache
 from typing import Protocol
 

@@ -3,8 +3,6 @@
 Programs often name no path, or report only a later error. So the host is asked. Source: stat(1) of coreutils 8.22.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ A script shows progress by writing the byte `BEAT` to its standard error. `SshSe
 gives the script its whole time again. Scripts send it only for real progress, such as a file that has grown.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator

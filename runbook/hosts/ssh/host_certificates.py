@@ -3,8 +3,6 @@
 Sources: PROTOCOL.certkeys; check_host_cert in sshconnect.c and sshkey_cert_check_host in sshkey.c of OpenSSH 9.2.
 """
 
-from __future__ import annotations
-
 import base64
 import time
 from collections.abc import Collection

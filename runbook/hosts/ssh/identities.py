@@ -3,8 +3,6 @@
 Sources: pubkey_prepare in OpenSSH's sshconnect2.c for the order; PROTOCOL.key and PROTOCOL.certkeys for the formats.
 """
 
-from __future__ import annotations
-
 import base64
 import copy
 import os

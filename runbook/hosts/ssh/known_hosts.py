@@ -8,8 +8,6 @@ kernel: for 50 hosts, that is a third of the client's time in benchmarks/results
 Sources: sshd(8), "SSH_KNOWN_HOSTS FILE FORMAT"; hostfile.c and match.c of OpenSSH.
 """
 
-from __future__ import annotations
-
 import base64
 import hmac
 import os

@@ -1,7 +1,5 @@
 """How to reach a host over SSH."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path

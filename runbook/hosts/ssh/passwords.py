@@ -6,8 +6,6 @@ chapter. So the memory is a private directory, with one file for each login and 
 whose key is only in the environment of the command: nothing on the disk allows a guess at the password.
 """
 
-from __future__ import annotations
-
 import atexit
 import fcntl
 import hmac

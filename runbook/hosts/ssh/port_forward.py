@@ -1,7 +1,5 @@
 """The `ssh -L` command with which a person reaches a service that only SSH leads to."""
 
-from __future__ import annotations
-
 import shlex
 
 from runbook.site import GatewayParameters, HostParameters, SshParameters

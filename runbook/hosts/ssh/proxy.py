@@ -1,7 +1,5 @@
 """Run a ProxyCommand as the socket of a connection. Source: ssh_proxy_connect in OpenSSH's sshconnect.c."""
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

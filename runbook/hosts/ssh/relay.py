@@ -8,8 +8,6 @@ used on a host, and nothing runs with sudo.
 Source: sshd(8) of OpenSSH 6.6, 'AUTHORIZED_KEYS FILE FORMAT' (`restrict` needs 7.2); ssh_config(5).
 """
 
-from __future__ import annotations
-
 import io
 import time
 from collections.abc import Sequence

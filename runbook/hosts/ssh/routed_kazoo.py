@@ -1,7 +1,5 @@
 """kazoo's client, with connections from `routes.open_connection`."""
 
-from __future__ import annotations
-
 import random
 import socket
 from collections.abc import Callable, Collection

@@ -14,8 +14,6 @@ A connection to a host that this command has found dead fails at once (`dead_hos
 SSH is never replaced by a direct connection: in the network of this machine, the address may be another cluster's.
 """
 
-from __future__ import annotations
-
 import atexit
 import errno
 import socket

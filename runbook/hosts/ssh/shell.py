@@ -18,8 +18,6 @@ The 2016 guide uses CentOS 7, whose /bin/sh is bash 4.2. Inside `$( )` it parses
 has both parentheses, `(pattern)`, and it drops null strings in the right side of an expansion such as `${x:+'' y}`.
 """
 
-from __future__ import annotations
-
 import base64
 import secrets
 import shlex

@@ -8,8 +8,6 @@ The memory lasts as long as the outermost `remembering` block. It is a private d
 silence, because a rollout has a process for each chapter. Outside such a block nothing is remembered.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """The runbook's own directory on a host, and the files that are uploaded into it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

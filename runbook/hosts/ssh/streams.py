@@ -7,8 +7,6 @@ Scripts run as root, like all others. Each has its own channel on the host's con
 POSIX sh has no `pipefail`: join commands with `shell.pipeline`.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Run a script as root with sudo."""
 
-from __future__ import annotations
-
 import re
 
 import paramiko

@@ -1,7 +1,5 @@
 """How long a host may take to answer a connection, and then to authenticate the user."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 

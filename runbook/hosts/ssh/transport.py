@@ -1,7 +1,5 @@
 """paramiko's transport with support for old servers, and the private keys for it."""
 
-from __future__ import annotations
-
 import io
 import logging
 import re

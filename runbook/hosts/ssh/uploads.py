@@ -1,7 +1,5 @@
 """Upload large files by SFTP, resuming interrupted uploads, and put them in place as root."""
 
-from __future__ import annotations
-
 import hashlib
 import threading
 from collections.abc import Callable, Iterator

@@ -4,8 +4,6 @@ sshd cannot forward from a container, and may forbid forwarding. So bash opens t
 channel. A password goes only through that connection. Sources: bash(1), /dev/tcp; nsenter(1).
 """
 
-from __future__ import annotations
-
 import errno
 import socket
 import time

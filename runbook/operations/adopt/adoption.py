@@ -1,7 +1,5 @@
 """Read a cluster, write its parameters, and compare them with the hosts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import closing

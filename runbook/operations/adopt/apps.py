@@ -4,8 +4,6 @@ The app of MySQL becomes the section `mysql`. Sources: AppDefinition.json of Mar
 service ports that Marathon assigns).
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Iterator, Mapping, Sequence

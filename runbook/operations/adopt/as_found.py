@@ -1,7 +1,5 @@
 """Fill the parameter `as_found`: the values on the hosts that the other parameters would change."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -4,8 +4,6 @@ Sources: 'Inspect a container' of Docker's Engine API; the variables of `runbook
 `runbook.services.registry_web.steps`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress

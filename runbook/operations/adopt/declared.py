@@ -5,8 +5,6 @@ rollout changes a host, not even one that could not be read. A setting that wait
 declare or allow it would make that restart due.
 """
 
-from __future__ import annotations
-
 from operator import attrgetter
 from typing import Any
 

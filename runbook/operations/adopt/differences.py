@@ -1,7 +1,5 @@
 """Convert the differences that `verify` would report for an adopted site to findings."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 
 from runbook.engine.hosts import Hosts

@@ -6,8 +6,6 @@ host if the same machine answers at both. Clones may share a host key, so the ma
 interfaces must match too.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """The draft of a parameter file: its data and comments, the hosts, and the findings about them."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -3,8 +3,6 @@
 Source: the defaults of ZooKeeper 3.4.6 (QuorumPeerConfig).
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """Derive the section `improvements`: a switch is true only if the cluster already has that improvement."""
 
-from __future__ import annotations
-
 from runbook.operations.adopt.draft import Draft
 from runbook.services.syslog import steps as syslog
 from runbook.site.schema import ImprovementParameters

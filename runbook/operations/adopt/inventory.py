@@ -1,7 +1,5 @@
 """Build the table of a cluster's services: what was found, what could not be asked, and what the runbook can do."""
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ Each list has two sources, so that one silent service does not hide the others. 
 are those that daemons name. The instances are in their znodes, or behind the `webui_url` of their framework.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Find and read the ZooKeeper of a host without parameters. Sources: zkServer.sh and zkEnv.sh of 3.4.6 and 3.8.4."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence

@@ -4,8 +4,6 @@ If a flag is not set, its default counts as its value: a slave without `--contai
 Source: the defaults of Mesos 0.28 (`src/master/flags.cpp`, `src/slave/flags.cpp`).
 """
 
-from __future__ import annotations
-
 import operator
 from collections.abc import Mapping
 from functools import reduce

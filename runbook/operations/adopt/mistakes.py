@@ -3,8 +3,6 @@
 `leftovers` finds the mistakes that left files or containers behind; this module finds the rest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from runbook.engine.hosts import Hosts

@@ -3,8 +3,6 @@
 Sources: the 2016 guide's mysql.json (6.2); the variables of docker-library/mysql.
 """
 
-from __future__ import annotations
-
 import copy
 import re
 from collections.abc import Iterator, Mapping, Sequence

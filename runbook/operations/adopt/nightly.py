@@ -1,7 +1,5 @@
 """Add what timers need to an adopted site, on request: backups, a notification, and secrets in files."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Collection, Iterator

@@ -4,8 +4,6 @@ A parameter for all hosts gets the most common value; other values become overri
 'Command Line Flags' of Marathon 1.1.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Mapping, Sequence

@@ -5,8 +5,6 @@ The secrets are not taken from the hosts. The parameters refer to variables, whi
 Sources: Marathon's 'SSL and Basic Access Authentication'; Mesos' 'Authentication' and 'SSL'.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any

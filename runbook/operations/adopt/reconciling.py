@@ -1,7 +1,5 @@
 """Find where the hosts that `adopt` read differ from the cluster's own lists."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from runbook.operations.adopt.discovery import Discovery

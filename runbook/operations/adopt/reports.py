@@ -3,8 +3,6 @@
 Sources: 'HTTP Endpoints' of Mesos; `/v2/info` in Marathon's REST API; 'The Four Letter Words' of ZooKeeper.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field

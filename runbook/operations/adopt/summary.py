@@ -1,7 +1,5 @@
 """Format the one-screen summary of `adopt`, and the full findings for the end of its file."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace

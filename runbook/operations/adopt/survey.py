@@ -4,8 +4,6 @@ Each daemon is read with the facts of the step that configures it, so the survey
 that cannot be read is noted with its cause, and costs no other part.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Fetch the apps and pods of Marathon from any instance that runs or that the cluster lists."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

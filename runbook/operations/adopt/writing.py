@@ -1,7 +1,5 @@
 """Write parameters as a commented file. The comments are the descriptions in the schema."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import re

@@ -1,7 +1,5 @@
 """Deploy, revert or retire one app: the sections of the notebook `app`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The steps that return an app to an earlier version, and that retire it."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field, replace
 from datetime import datetime

@@ -1,7 +1,5 @@
 """The versions that Marathon keeps of an app. It makes one for each change, also for a scaling and a restart."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The addresses of the hosts when a backup was made, and now. A host is identified by its name."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

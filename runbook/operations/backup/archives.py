@@ -1,7 +1,5 @@
 """Read tar archives as streams. Nothing is unpacked on this machine."""
 
-from __future__ import annotations
-
 import io
 import posixpath
 import re

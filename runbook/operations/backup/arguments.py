@@ -1,7 +1,5 @@
 """The arguments that the operations on backups share, and the search for the backup that they name."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager

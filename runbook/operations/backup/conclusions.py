@@ -1,7 +1,5 @@
 """Build the closing lines of a backup and of a restore."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from runbook._util.wording import first, size

@@ -4,8 +4,6 @@ A host's files are one tar archive. As single entries, each password file would 
 is not encrypted.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

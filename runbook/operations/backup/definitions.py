@@ -1,7 +1,5 @@
 """Read the definition of a daemon's container, so that an operator can create it again. It may contain secrets."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterator

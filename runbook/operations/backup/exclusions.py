@@ -1,7 +1,5 @@
 """What `backups.exclude` leaves out: `PART`, `/APP`, `/APP:PLACE`, `znodes:/PATH` and `software:NAME`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from fnmatch import fnmatchcase
 

@@ -4,8 +4,6 @@ The chapters write these from the parameters. Sources: the flags of Mesos and Ma
 of ZooKeeper's guide; Docker's key.json, from which an engine takes its id.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

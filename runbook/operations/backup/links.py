@@ -1,7 +1,5 @@
 """Find the files to which a host's configuration refers: the targets of its symbolic links, and paths that it names."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The findings on a site's losses, which the backup and the daily check both report."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import replace

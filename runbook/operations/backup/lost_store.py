@@ -1,7 +1,5 @@
 """Detect from the records that a store of backups is gone, as when its disk is not mounted."""
 
-from __future__ import annotations
-
 from contextlib import suppress
 from pathlib import Path
 

@@ -5,8 +5,6 @@ The rest of the masters' replicated log is the list of slaves, which register ag
 Sources: docs/quota.md and docs/maintenance.md of Mesos 0.28.0; `src/master/quota_handler.cpp` of 1.11.0.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager

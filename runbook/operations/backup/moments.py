@@ -1,7 +1,5 @@
 """Parse the time of `--before`, select the backups before it, and describe a backup's age."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, tzinfo

@@ -1,7 +1,5 @@
 """List the mounts of running containers. Apps do not declare them all: Docker adds one for an image's `VOLUME`."""
 
-from __future__ import annotations
-
 import posixpath
 from dataclasses import dataclass
 

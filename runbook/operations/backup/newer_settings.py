@@ -3,8 +3,6 @@
 Neither the servers' passwords nor their data go back with the configuration, so the old values would not fit them.
 """
 
-from __future__ import annotations
-
 import re
 from pathlib import PurePosixPath
 

@@ -1,7 +1,5 @@
 """The parameter file and its app files. `runbook backup extract` writes them back: a restore needs them first."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Any

@@ -4,8 +4,6 @@ The operations run the parts. They take the lock, check the backup, ask at the g
 `begin_change` and record the results, so a part does none of this.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The parts of a backup."""
 
-from __future__ import annotations
-
 from runbook.operations.backup.apps.part import AppDefinitions
 from runbook.operations.backup.configuration import ConfigurationPart
 from runbook.operations.backup.data.part import DataPart

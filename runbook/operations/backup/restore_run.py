@@ -1,7 +1,5 @@
 """The order of a restore: conditions, gates and copies for all parts first, and only then the changes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The methods of the notebook `restore`."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence, Set
 from contextlib import ExitStack

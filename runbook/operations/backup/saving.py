@@ -1,7 +1,5 @@
 """The methods of the notebooks `backup` and `prove_backup`."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Mapping

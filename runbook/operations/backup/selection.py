@@ -1,7 +1,5 @@
 """The selection of parts and items to which a backup or a restore is limited."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping

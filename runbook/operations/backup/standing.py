@@ -1,7 +1,5 @@
 """Describe what an unfinished restore has changed and what to do next, for its output and for the daily check."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Find the units, wrappers and environment files from which a host's daemons start, whichever tool wrote them."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Make a restore undoable: back up what it overwrites, and keep an entry in the store for each unfinished run."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC, datetime

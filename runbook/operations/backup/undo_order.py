@@ -4,8 +4,6 @@ A copy counts only for what its run has changed, or may have: clients have gone 
 undone from the last to the first. For MySQL this ends at a run of whose tables a later copy has newer rows.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Sequence, Set
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The file of a bundle: a plain tar archive, or its parts `FILE.001-of-003`, …, which `cat` joins."""
 
-from __future__ import annotations
-
 import glob
 import os
 import re

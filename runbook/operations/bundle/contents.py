@@ -1,7 +1,5 @@
 """The list of the files of a bundle, and its signatures."""
 
-from __future__ import annotations
-
 import json
 from datetime import UTC, datetime
 

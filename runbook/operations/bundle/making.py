@@ -1,7 +1,5 @@
 """Write a bundle from a backup."""
 
-from __future__ import annotations
-
 import hashlib
 import tempfile
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Open, verify and unpack a bundle. Only names of its list become paths, and only regular files are written."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import tarfile

@@ -1,7 +1,5 @@
 """Keep secrets out of a bundle, which is not encrypted. The layers of images are not searched."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

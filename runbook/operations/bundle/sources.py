@@ -3,8 +3,6 @@
 Sources: createrepo_c(8); pip's `download` and `wheel`.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

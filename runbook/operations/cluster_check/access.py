@@ -6,8 +6,6 @@ Sources: Marathon's 'SSL and Basic Access Authentication'; `src/master/flags.cpp
 access control using ACLs' in the Programmer's Guide; the registry's API, `GET /v2/`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Check whether the cluster could be rebuilt from its backups. Only the manifests are read, so no key is needed."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Run the daily check of a cluster: the sections of the notebook `cluster_check`."""
 
-from __future__ import annotations
-
 import re
 import time
 from collections.abc import Mapping, Sequence

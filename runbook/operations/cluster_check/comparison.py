@@ -4,8 +4,6 @@ A finding is followed by its id, its subject and each of its items. What the nex
 which the record stores. A section that does not reach its end stores none, so the next check reads an earlier one.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The ids that the findings of the check can have."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from runbook.cluster.causes.catalogue import causes_of

@@ -1,7 +1,5 @@
 """Measure the numbers that a check stores in its record, as the baseline of later checks."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from runbook._util.concurrency import run_concurrently

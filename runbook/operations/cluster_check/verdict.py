@@ -1,7 +1,5 @@
 """Build the sentence on the state of the cluster that ends the daily check."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterable
 

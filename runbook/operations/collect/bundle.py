@@ -1,7 +1,5 @@
 """The files of a bundle: written below the record, listed with their hashes, and packed into one archive."""
 
-from __future__ import annotations
-
 import json
 import tarfile
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The methods of the notebook `collect`."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Sequence

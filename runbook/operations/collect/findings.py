@@ -1,7 +1,5 @@
 """Findings about the bundle itself, and from the incidents in the logs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from runbook._util.wording import first, plural

@@ -4,8 +4,6 @@ Every source has a time-out, and only the last bytes of its output are kept. The
 because the disk of the host may be full, and removed at the end.
 """
 
-from __future__ import annotations
-
 import base64
 import gzip
 import re

@@ -1,7 +1,5 @@
 """Remove secrets from what was collected, before it is written."""
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -1,7 +1,5 @@
 """`index.html` of a bundle: the findings, a timeline across all hosts, and links to the files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path

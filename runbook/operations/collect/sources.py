@@ -5,8 +5,6 @@ the site. A command that may hang runs through `limited`, so that those after it
 not on the host prints nothing, and leaves no file.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 The clock of each host is corrected by its offset, as far as it was measured, so that the order is right across hosts.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

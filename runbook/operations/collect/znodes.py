@@ -1,7 +1,5 @@
 """A list of all znodes, without their data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from datetime import UTC, datetime
 

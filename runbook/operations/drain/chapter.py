@@ -1,7 +1,5 @@
 """Drain slaves and return them to service: the sections of the notebooks `drain_slaves` and `return_slaves`."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Mapping, Sequence
 from copy import deepcopy

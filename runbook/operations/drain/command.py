@@ -5,8 +5,6 @@ not cut it off in the middle of its work. An interruption is passed on as SIGINT
 The command inherits a lock, so that a later run sees that it still works on its host.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import shlex

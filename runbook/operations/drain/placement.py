@@ -3,8 +3,6 @@
 It places one task after the other in the `ClusterCapacity`. Marathon may choose a different slave than predicted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """The plan for draining one slave, and the approval requests that show it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Check that the quorums of a cluster survive a maintenance command, which may reboot its host."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Check before a drain that the host's daemons would restart with the settings that they have now."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from runbook.engine.checks import CheckOutcome, Precondition

@@ -4,8 +4,6 @@ Marathon below 1.6 ignores maintenance windows, and a new constraint would resta
 scaled up until enough tasks run elsewhere; then those on the slave are killed with `scale=true`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial

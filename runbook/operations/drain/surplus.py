@@ -5,8 +5,6 @@ id of each app to its original number of instances; its key `raised` holds what 
 counts only while the app is as the drain left it: whoever changed the app since has chosen its size.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Run a failover drill: the sections of the notebook `failover_drill`."""
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from dataclasses import replace

@@ -4,8 +4,6 @@ Daemons are frozen (SIGSTOP), not stopped: like a host without power they then a
 so the cluster must notice the fault by its time-outs. Nothing is written to disk, so a reboot ends the fault as well.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Sample the leaders during a drill as clients do: one request per second to ZooKeeper, masters and Marathon."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping

@@ -4,8 +4,6 @@ Absence from the leader's state does not show it: a new leader lists no slave un
 gives it `slave_reregister_timeout` to do so. Source: tests/payloads/mesos-0.28.0/operations/leader-host-lost.log.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from runbook._util.wording import duration

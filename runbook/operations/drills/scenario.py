@@ -5,8 +5,6 @@ its session expires, at the first tick after the session time-out. While ZooKeep
 its clients give up theirs. Sources: ZooKeeper's Administrator's Guide; the timelines recorded from Mesos 0.28.0.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from ipaddress import ip_address, ip_network

@@ -1,7 +1,5 @@
 """The methods of the notebook `investigate`."""
 
-from __future__ import annotations
-
 from collections import ChainMap, Counter
 from dataclasses import dataclass, field, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Tasks, their use of resources, and disks as typed frames. What is unknown is a missing value."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Mapping, Sequence
 

@@ -1,7 +1,5 @@
 """The end of a task's output."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from markupsafe import Markup

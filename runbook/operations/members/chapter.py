@@ -1,7 +1,5 @@
 """Add, remove and replace hosts: the sections of the notebook `change_members`."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterator
 

@@ -6,8 +6,6 @@ longer list is kept: a new member starts before the first restart, and a leaving
 Source: 'ZooKeeper Dynamic Reconfiguration' (zookeeperReconfig.md) for `reconfig`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The checks and the order with which masters join and leave."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from runbook.cluster.cluster import Cluster

@@ -1,7 +1,5 @@
 """Keep a member that left from coming back, and a new one from joining with data of its own. Nothing is deleted."""
 
-from __future__ import annotations
-
 import posixpath
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The transition from one set of hosts and roles to another. Nothing here contacts a host."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Move the registry to another host: the sections of the notebook `move_registry`."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 
 import pandas as pd

@@ -1,7 +1,5 @@
 """Copy the images of one registry to another, redirect the apps that use them, and stop the former containers."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ An action ends as soon as Marathon has accepted the change. Its deployment is th
 rolled back. If the action waited for the deployment to end, it would block the rollback.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """The part of the board about one app: its tasks and their output, where its next instance fits, its definition."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial

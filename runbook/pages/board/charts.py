@@ -1,7 +1,5 @@
 """The charts of the board. `draw` turns each into SVG, the same in JupyterLab, in Voilà and in a static export."""
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """The widgets of the charts. A separate thread draws the visible charts."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -1,7 +1,5 @@
 """The sources of the board for one site, each with connections of its own."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Collection, Mapping
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """One panel of the board in a cell of a chapter (`runbook.run.live.panels`). It only reads, and has no actions."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The state of each role on each host, from the last data of all sources."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 

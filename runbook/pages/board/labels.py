@@ -3,8 +3,6 @@
 Messages of the services, reasons and the descriptions of actions are part of records, and stay English.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from runbook.errors import ParameterError

@@ -1,7 +1,5 @@
 """The HTML of the board: the sources, and the small tables of ZooKeeper, the masters and Marathon."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime

@@ -4,8 +4,6 @@ Each source has a thread that reads it. One more thread, the painter, turns new 
 `PAUSE` seconds and only for what changed. All threads hold `_lock` while they use widgets.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import deque

@@ -3,8 +3,6 @@
 A value that the panel does not read is missing. It is never taken from an earlier reading.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any

@@ -3,8 +3,6 @@
 Values stay numbers, so that they can be sorted; `Column.show` formats them for the visible rows only.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """What `runbook board` serves."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from runbook.pages.board.chapter import ClusterBoard

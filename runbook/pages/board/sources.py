@@ -4,8 +4,6 @@ A source sends one request after the other, so that requests never pile up, and 
 own source. After an error it waits longer each time, and keeps its last data.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable

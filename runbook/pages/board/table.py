@@ -1,7 +1,5 @@
 """A table of any length. Only the visible rows are sent to the browser; searching and sorting happen in Python."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

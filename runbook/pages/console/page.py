@@ -5,8 +5,6 @@ thread of an action and the main thread of the kernel: each thread holds `_lock`
 request to the registry during that time.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Sequence
 from functools import partial

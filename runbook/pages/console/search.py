@@ -4,8 +4,6 @@ The names of all repositories are read once, in the background, and searched in 
 tags: a search for a tag requests the tags of each matching repository, and keeps them for later searches.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Callable, Sequence

@@ -1,7 +1,5 @@
 """What `runbook console` serves."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from runbook.cluster.cluster import Cluster

@@ -1,7 +1,5 @@
 """The part of the briefing that states who approved which gates."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from runbook.engine.typed_events import (

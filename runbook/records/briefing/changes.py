@@ -5,8 +5,6 @@ The *briefing* is the report that is printed when a run ends. It is built from t
 `would change` or `drift`. The functions here return `Line`s, and print nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import groupby
 

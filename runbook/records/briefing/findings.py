@@ -1,7 +1,5 @@
 """The part of the briefing that lists an operation's findings: the worst first, and each cause once."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from runbook.records.briefing.shown import ShownRecord

@@ -1,7 +1,5 @@
 """The part of the briefing that qualifies an outcome: checks that do not hold yet, and what the run left out."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The part of the briefing that lists the gates which applying a plan will meet, and the cost of each."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from runbook._util.wording import FURTHER_GATES

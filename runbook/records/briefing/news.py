@@ -1,7 +1,5 @@
 """The part of the briefing that lists a check's findings compared with the last check's, new ones first."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Sequence

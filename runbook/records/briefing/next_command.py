@@ -1,7 +1,5 @@
 """The part of the briefing that names the command to run after a plan, or after a verify that found drift."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from runbook._util.wording import first

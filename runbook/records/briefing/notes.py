@@ -1,7 +1,5 @@
 """The warnings and notes of a run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from runbook.events import NoteLevel

@@ -1,7 +1,5 @@
 """The result of an operation: its conclusion (`runbook.records.conclusion`), or else what its sections returned."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 
 from runbook.records.briefing import changes, findings, news

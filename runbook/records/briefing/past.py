@@ -1,7 +1,5 @@
 """The part of the briefing that lists what has left no effect: changes that were taken back, and refused gates."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from runbook.records.briefing.changes import format_past_changes

@@ -1,7 +1,5 @@
 """The changes and differences of a record, each once for all hosts that share it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 

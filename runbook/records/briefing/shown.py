@@ -1,7 +1,5 @@
 """A record together with the options for showing it, which every part of a briefing takes."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Join the parts of a briefing. The most important come last in a terminal, and first on a page."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 
 from runbook.records import journal

@@ -1,7 +1,5 @@
 """Resolve `--plan last`. The newest plan approves an apply only if the operator cannot mean another one."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Build the `PlanLimit`, which confines an apply to the changes that its reviewed plan listed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

@@ -5,8 +5,6 @@ of the *consequences* shown there. An apply with `--plan` passes those gates wit
 consequences. It is refused if its options, its input files or its SSH routes differ from the plan's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path

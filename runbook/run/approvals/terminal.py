@@ -1,7 +1,5 @@
 """Ask for a gate's approval on a terminal: show the consequences, then read yes or no, and any required reason."""
 
-from __future__ import annotations
-
 import os
 import select
 import sys

@@ -3,8 +3,6 @@
 It works on plain JSON values: a kernel that imports nbformat spends over a second on the grammars of jsonschema.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from itertools import starmap

@@ -1,7 +1,5 @@
 """The variables of the notebook that runs in this kernel, and which of them papermill has set."""
 
-from __future__ import annotations
-
 import copy
 from collections import Counter
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The file of the notebook that runs in this Jupyter kernel, and its name in a record."""
 
-from __future__ import annotations
-
 import os
 from contextvars import ContextVar
 from pathlib import Path

@@ -3,8 +3,6 @@
 No cell is run. The cells are parsed, and only the module of the chapter that they open is imported.
 """
 
-from __future__ import annotations
-
 import ast
 import contextlib
 import inspect

@@ -1,7 +1,5 @@
 """The cells that set a notebook's parameters: its own with the defaults, and the one that papermill injects."""
 
-from __future__ import annotations
-
 import ast
 import json
 from collections.abc import Iterable, Mapping

@@ -4,8 +4,6 @@ The outputs are taken from the socket on which the kernel publishes them (`runbo
 would miss printed text, and the displays of other threads.
 """
 
-from __future__ import annotations
-
 import itertools
 import threading
 from collections.abc import Callable

@@ -10,8 +10,6 @@ Differences from papermill's own engine:
   the kernel died.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Iterable, Iterator, Mapping

@@ -1,7 +1,5 @@
 """The execution of one notebook in its own kernel, for the engine of the runbook (`engine.py`)."""
 
-from __future__ import annotations
-
 import asyncio
 import logging
 import signal

@@ -15,8 +15,6 @@ environment after the fork, on a socket of its own:
     server  → rollout  `ended` and the exit status, negative for a signal, as `subprocess.Popen.returncode` has it
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import gc

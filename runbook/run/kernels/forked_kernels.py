@@ -1,7 +1,5 @@
 """The provisioner with which jupyter_client gets the kernels of a rollout from its fork server."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """Keeps the operator's configuration of Jupyter from the servers that the runbook embeds: JupyterLab and Voilà."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The Jupyter kernel of one notebook. It starts in the background, so a rollout prepares it a chapter ahead."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

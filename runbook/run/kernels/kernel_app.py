@@ -3,8 +3,6 @@
 A startup file or a profile of IPython could change the working directory, the code that runs, or what is recorded.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from typing import Any

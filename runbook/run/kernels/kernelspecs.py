@@ -1,7 +1,5 @@
 """Which Python runs the notebooks of the runbook."""
 
-from __future__ import annotations
-
 import sys
 
 from jupyter_client.kernelspec import NATIVE_KERNEL_NAME, KernelSpec, KernelSpecManager

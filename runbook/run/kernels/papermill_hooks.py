@@ -1,7 +1,5 @@
 """Adjust papermill's command, so that it does not replay the approvals of a record."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Any

@@ -4,8 +4,6 @@ A provisioner is jupyter_client's hook for the start and the end of a kernel. Wi
 kernel after five seconds, also in the middle of a restart.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

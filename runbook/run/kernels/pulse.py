@@ -1,7 +1,5 @@
 """Signs of life of a running cell. A rollout limits the silence of a cell, not the duration of its work."""
 
-from __future__ import annotations
-
 import time
 
 

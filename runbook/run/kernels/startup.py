@@ -3,8 +3,6 @@
 `import runbook` changes nothing. This module is also an extension of IPython, which prepares such a kernel.
 """
 
-from __future__ import annotations
-
 import sys
 
 from runbook import output, own

@@ -12,8 +12,6 @@ Until step 2 has ended, the kernel locks its connection file. A launcher waits f
 This module is also an extension of IPython. It replaces ipykernel's watch of the parent, which exits at once.
 """
 
-from __future__ import annotations
-
 import fcntl
 import os
 import signal

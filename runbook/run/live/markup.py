@@ -1,7 +1,5 @@
 """The HTML of the live view. It needs no script, and its colours are readable on light and dark pages."""
 
-from __future__ import annotations
-
 import html
 from collections.abc import Iterable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The state of a running section, built from its events."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """The cell outputs that show a section's progress and its final state."""
 
-from __future__ import annotations
-
 import secrets
 import threading
 import time

@@ -5,8 +5,6 @@ hosts of three must not block their repair. So two machines that can lock no com
 change of a host, its lock is confirmed or tried again.
 """
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Iterable

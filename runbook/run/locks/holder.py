@@ -1,7 +1,5 @@
 """The holder of a cluster's lock, identified by its process."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import asdict, dataclass
 

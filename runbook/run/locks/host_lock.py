@@ -4,8 +4,6 @@ The shell has an SSH connection of its own, because sshd's MaxSessions may be 1.
 `SILENCE` seconds without a beat. The file is in /run, so a full disk does not keep anyone from a repair.
 """
 
-from __future__ import annotations
-
 import secrets
 import threading
 from contextlib import suppress

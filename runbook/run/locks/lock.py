@@ -7,8 +7,6 @@ A rollout holds the lock until its last chapter ends. A chapter in JupyterLab or
 the end of its kernel. The board and the console take it for each action.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from pathlib import Path

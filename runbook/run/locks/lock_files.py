@@ -4,8 +4,6 @@ Each host and each ensemble member has a lock file, named by address and port, s
 host share at least one. The operating system releases the locks when their holder ends, even if it is killed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import ipaddress
 import os

@@ -4,8 +4,6 @@
 start and end, shows its progress, and adds a diagnosis to a failure.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial, update_wrapper

@@ -1,7 +1,5 @@
 """Read the text of the notebook that a kernel runs, and find the place in it of each cell that has run."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass

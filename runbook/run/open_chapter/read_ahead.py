@@ -1,7 +1,5 @@
 """Fetch what several sections will read, in one execution for each host."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 
 from runbook.engine.hosts import Hosts

@@ -1,7 +1,5 @@
 """The progress of a rollout: a transient board on a terminal, and lines in a log. Begin with `shown`."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path

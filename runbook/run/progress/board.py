@@ -1,7 +1,5 @@
 """Progress on a terminal: a table that disappears when the rollout ends."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

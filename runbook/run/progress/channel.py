@@ -1,7 +1,5 @@
 """The socket on which the Jupyter kernels of a rollout report their progress."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The end of a rollout, as lines for people and as data for scripts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path

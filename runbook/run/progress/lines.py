@@ -1,7 +1,5 @@
 """Which entries of the journal get a line while a rollout runs. All others are left to its briefing."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from functools import partial

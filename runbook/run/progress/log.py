@@ -1,7 +1,5 @@
 """Progress for logs and pipes."""
 
-from __future__ import annotations
-
 import threading
 import time
 from typing import Any

@@ -1,7 +1,5 @@
 """Continue the record of a rollout that failed or died, or roll out again to the hosts that failed there."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -7,8 +7,6 @@ Nothing here reads a file or asks a host.
     spans["6"].includes("6.2", after=["6.1", "6.3"])  # False
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Report the operator's apps that a rollout did not reach, so that no one assumes they were deployed."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 
 from runbook._util.wording import first

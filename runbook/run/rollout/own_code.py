@@ -3,8 +3,6 @@
 A rollout without one of their notebooks imports none of them: a mistake there must not hinder an operation in need.
 """
 
-from __future__ import annotations
-
 import importlib
 import re
 import traceback

@@ -7,8 +7,6 @@ in its own Jupyter kernel. A *scope* selects sections and hosts; a *span* is the
 No host is changed, and nothing is locked or recorded here, so a refused request leaves no record.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -9,8 +9,6 @@ If a kernel could not report the end of its chapter, because it was killed, time
 end and the reason.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Mapping

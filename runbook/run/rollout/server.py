@@ -1,7 +1,5 @@
 """Start the fork server of a run. This module imports little, so that a command can start the server first."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping

@@ -5,8 +5,6 @@ and nothing is lost with a process. A chapter starts only after the one before i
 `History`, and all that is derived from it, therefore has the chapters in order, and those that did not start are last.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import re

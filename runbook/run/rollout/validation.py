@@ -3,8 +3,6 @@
 The modules of `own/` are imported. No cell is run, no secret is resolved, and no host is contacted.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import json

@@ -1,7 +1,5 @@
 """Working copies of the notebooks in a record: with the parameters of the site, and without outputs."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path

@@ -3,8 +3,6 @@
 The units are copied: a link would let their owner run anything as root, and a home may not be mounted at boot.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -4,8 +4,6 @@ A file `.runbook.json` in the directory has the SHA-256 of each file as it was i
 unchanged, and keeps what the user changed.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import json
 import re

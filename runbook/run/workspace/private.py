@@ -1,7 +1,5 @@
 """The directory with a site's secrets and its backup key: `mine.secrets` beside `mine.yml`."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import stat

@@ -1,7 +1,5 @@
 """`runbook new`: a user's own notebook, chapter or operation, as a start that works."""
 
-from __future__ import annotations
-
 import keyword
 import os
 import re

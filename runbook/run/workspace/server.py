@@ -4,8 +4,6 @@ JupyterLab runs in this process, which therefore notices its end and closes the 
 Jupyter kernels stop as well (`kernels/stopping.py`), and the record is closed like that of a killed rollout.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import signal

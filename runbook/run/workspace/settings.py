@@ -4,8 +4,6 @@ It is quiet and private: it listens on the loopback, shows no news, looks for no
 The operator's own JupyterLab keeps its settings and its workspaces.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The state of the chapters in a `runbook open` session: the last outcome of each, and what to run next."""
 
-from __future__ import annotations
-
 import glob
 import html
 import json

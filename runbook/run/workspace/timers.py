@@ -3,8 +3,6 @@
 They use only directives of systemd 219 (src/core/load-fragment-gperf.gperf.m4), which CentOS 7 has.
 """
 
-from __future__ import annotations
-
 import os
 import pwd
 import re

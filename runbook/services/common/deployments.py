@@ -5,8 +5,6 @@ a rolling upgrade, which then never ends and keeps the app locked. This module h
 packages of ZooKeeper and Mesos need it, and Marathon's package builds on that of Mesos.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from runbook._util.concurrency import run_concurrently

@@ -4,8 +4,6 @@ The result of such a drill stays in a file on hosts of the cluster, so every wor
 consists of parameters, never of the current state: a plan and its apply then agree on whether the drill is due.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import dataclass

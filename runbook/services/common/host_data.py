@@ -7,8 +7,6 @@ Sources: `Volume`, `ContainerInfo` and `Resource.DiskInfo` in mesos.proto, and D
 Mesos; Marathon's pages on persistent volumes, external volumes, and pods; the reference of `docker run`.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Mapping

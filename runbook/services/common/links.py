@@ -3,8 +3,6 @@
 A firewall that has lost a rule keeps the established connections. So a daemon works until its next start.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

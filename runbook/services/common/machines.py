@@ -3,8 +3,6 @@
 Sources: machine-id(5); random(4) (boot_id); ip-address(8); getent(1).
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Mapping

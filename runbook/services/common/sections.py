@@ -1,7 +1,5 @@
 """Results of sections that cannot do their work."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pandas as pd

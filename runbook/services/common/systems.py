@@ -1,7 +1,5 @@
 """Hosts whose daemons the runbook cannot stop and start, because they do not run systemd."""
 
-from __future__ import annotations
-
 from functools import partial
 
 from runbook.engine.checks import CheckOutcome, check

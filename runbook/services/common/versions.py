@@ -1,7 +1,5 @@
 """Versions of programs and packages, such as `0.28.1-2.0.20.centos701406`, which do not follow PEP 440."""
 
-from __future__ import annotations
-
 import re
 
 

@@ -1,7 +1,5 @@
 """ZooKeeper sessions that fail within a time limit if the ensemble does not answer."""
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress

@@ -1,7 +1,5 @@
 """Chapter 5: Docker, from the package to containers that Marathon starts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import cached_property, partial

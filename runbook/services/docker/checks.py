@@ -8,8 +8,6 @@ wait for is unknown: as soon as tasks have ended on one host, the remaining host
 A snapshot does not cover a restart by an earlier run. For that, a file lists the awaited containers (`workload.py`).
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -7,8 +7,6 @@ Sources: `docker info`, `docker inspect` and `docker ps` of Docker's CLI referen
 Variables'; Mesos, src/docker/docker.hpp (DOCKER_NAME_PREFIX).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import datetime

@@ -1,7 +1,5 @@
 """Docker as a `Daemon`: restart it on one host at a time, while the workload of all earlier hosts runs."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any

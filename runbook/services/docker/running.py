@@ -3,8 +3,6 @@
 Source: the output of `docker info` of 1.11 and 20.10.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Any

@@ -6,8 +6,6 @@ drift unless `docker.allowed_settings` names it, and never a reason to restart D
 Source: dockerd's reference, 'Daemon configuration file'.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Mapping, Sequence

@@ -8,8 +8,6 @@ restart ends only the tasks of Mesos, unless another service requires Docker.
 Sources: docker-engine.spec of Docker 1.11 (the scriptlets); systemd.unit(5) (drop-ins).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any

@@ -3,8 +3,6 @@
 Source: formatter.go of Docker 1.11 (the lines of `docker images`).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import timedelta

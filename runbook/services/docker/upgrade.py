@@ -4,8 +4,6 @@ Sources: dockerd's reference; Docker's docs/deprecated.md; docker-engine.spec of
 configuration file; moby/moby#22847 ('no sockets found').
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

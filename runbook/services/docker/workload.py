@@ -7,8 +7,6 @@ Sources: `docker inspect` and `docker ps` of Docker's CLI reference; Marathon, '
 `src/docker/executor.cpp`; moby 1.13.1, `libcontainerd/client_linux.go`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Self

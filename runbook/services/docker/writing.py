@@ -3,8 +3,6 @@
 Sources: dockerd's reference, 'Daemon configuration file'; its `--help` of 20.10.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

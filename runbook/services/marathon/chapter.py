@@ -1,7 +1,5 @@
 """Chapter 4: install Marathon, prove with an app that its tasks run and are replaced, and roll out the own apps."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import cached_property, partial

@@ -15,8 +15,6 @@ Differences between versions are handled here, in `exchange`, in `apps` and in `
 Sources: Marathon's REST API documentation of 1.0 and later (`queue.raml`); `Formats.scala`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress

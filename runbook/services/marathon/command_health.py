@@ -6,8 +6,6 @@ a result, also after a reconciliation. The leading master of Mesos still has tha
 Source: recorded from Marathon 1.1.1 and Mesos 1.0.4 (tests/payloads/upgrade-to-1.0.4).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from runbook.cluster.cluster import Cluster

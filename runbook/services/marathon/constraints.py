@@ -3,8 +3,6 @@
 Sources: 'Constraints' of Marathon's documentation; `Constraints.scala` of 1.1.1 and 1.3.0.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Marathon as a `Daemon`: install, configure and restart its instances one at a time, the leader last."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace

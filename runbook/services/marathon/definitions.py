@@ -21,8 +21,6 @@ Sources: Marathon's REST API documentation of 1.0 and of 1.5 (AppDefinition.json
 1.5 Networking API', and `AppDefinition.scala` and `AppNormalization.scala` for the defaults.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping

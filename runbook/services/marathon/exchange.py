@@ -9,8 +9,6 @@ Sources: the recorded answers of 1.1.1; `LeaderProxyFilter.scala`, `LimitConcurr
 `MarathonExceptionMapper.scala`, `Exception.scala`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping

@@ -8,8 +8,6 @@ Source: `validAppDefinition` in AppDefinition.scala, which has the rule in 1.1.0
 lacks it in 1.1.6, 1.3.10 and 1.4.0.
 """
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Sequence
 

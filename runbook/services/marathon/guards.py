@@ -1,7 +1,5 @@
 """The preconditions of a restart of a Marathon instance."""
 
-from __future__ import annotations
-
 from itertools import permutations
 
 from runbook.cluster.cluster import Afresh, Cluster

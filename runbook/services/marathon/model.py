@@ -5,8 +5,6 @@
 ('/web', 1, 128.0, (80,))
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime

@@ -4,8 +4,6 @@ The form has Marathon's defaults, and the network fields where 1.5 and later kee
 effect. Sources: the answers of Marathon 1.1.1; for later versions their schemas and `AppNormalization.scala` (read).
 """
 
-from __future__ import annotations
-
 import json
 import posixpath
 from collections.abc import Iterable, Mapping

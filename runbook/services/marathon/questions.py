@@ -1,7 +1,5 @@
 """The questions to Marathon. A reading of the cluster asks each once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 

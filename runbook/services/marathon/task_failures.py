@@ -1,7 +1,5 @@
 """Why a task has failed, according to its last status, the stderr in its sandbox, and its slave's log."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace

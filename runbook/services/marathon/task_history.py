@@ -5,8 +5,6 @@ the reason or the message of a status (`src/common/http.cpp`). So on Mesos 0.28 
 message.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Any

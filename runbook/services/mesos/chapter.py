@@ -1,7 +1,5 @@
 """What chapters 2 and 3, the masters and the slaves, have in common."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 import pandas as pd

@@ -13,8 +13,6 @@ The clients hide these differences between the versions:
 Source: recorded from Mesos 0.28.0; 'HTTP Endpoints' of Mesos' documentation; `src/master/http.cpp`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any

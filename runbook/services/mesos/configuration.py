@@ -8,8 +8,6 @@
 a host.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 from runbook.cluster.cluster import Afresh

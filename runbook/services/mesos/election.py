@@ -12,8 +12,6 @@ Sources: recorded from Mesos 0.28.0 (zookeeper_mesos.json, and the timelines of 
 ZooKeeper); `src/master/detector.cpp`, `src/master/registrar.hpp`.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import socket

@@ -1,7 +1,5 @@
 """The findings of `election.judge_masters`: symptoms of masters that disagree. Other rules find the causes."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from runbook.cluster.causes import Kind, KnownCause

@@ -3,8 +3,6 @@
 Sources: `flags` of master and slave, recorded from Mesos 0.28.0; `http.cpp` in `src/master` and `src/slave`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 A task carries the `--hostname` of its slave, which may be any text. The slave's `pid` has the address where it listens.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from typing import Any

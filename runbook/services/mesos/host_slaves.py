@@ -1,7 +1,5 @@
 """Match the leader's slaves with the hosts of a site, for `status`, `verify`, the rules and the board."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from runbook.services.mesos.model import ClusterState, SlaveRecord

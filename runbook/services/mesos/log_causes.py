@@ -1,7 +1,5 @@
 """The causes that the logs of masters and slaves reveal. Those of a failing task are in `marathon.task_failures`."""
 
-from __future__ import annotations
-
 import re
 
 from runbook.cluster.causes import Kind, KnownCause

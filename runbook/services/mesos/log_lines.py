@@ -1,7 +1,5 @@
 """Lines in the logs of masters and slaves that checks wait for."""
 
-from __future__ import annotations
-
 import re
 
 from runbook.services.common.logs import Milestones

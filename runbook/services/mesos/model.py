@@ -9,8 +9,6 @@ whole JSON. A field that a version lacks, or that is null, has its default. Time
 Source: recorded from Mesos 0.28.0 and 1.11.0; 'HTTP Endpoints' of Mesos' documentation for the versions between.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cached_property, lru_cache

@@ -1,7 +1,5 @@
 """What the `Daemon` of the masters and that of the slaves have in common: one package, and one kind of flags."""
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Collection, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The questions to Mesos. A reading of the cluster asks each once."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The values of Mesos resources and attributes as text. `runbook.site.resources` parses them."""
 
-from __future__ import annotations
-
 from runbook.site.resources import (
     Value,
 )

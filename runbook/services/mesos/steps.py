@@ -14,8 +14,6 @@ Sources: Mesosphere's mesos-deb-packaging (build_mesos, mesos-init-wrapper, the 
 (drop-ins, conditions).
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from runbook.engine.change import Change

@@ -10,8 +10,6 @@ Sources: tests/payloads/README.md; `executorEnvironment` in src/slave/containeri
 in src/docker/docker.cpp of Mesos 0.28.0; src/slave/containerizer/docker.hpp.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass

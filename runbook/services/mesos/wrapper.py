@@ -7,8 +7,6 @@ Sources: Mesosphere's mesos-deb-packaging, mesos-init-wrapper; stout's `flags.hp
 for the flags that exclude each other, `main.cpp` in `src/master` and `src/slave` of 0.28.0 and 1.11.0.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Read, compare and grant the accounts and roles of a server, except root and the server's system accounts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple

@@ -5,8 +5,6 @@ taken and the position is read. That lock waits for running statements, and othe
 asked for while a long statement runs, and is given up after a moment.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

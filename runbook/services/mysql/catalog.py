@@ -3,8 +3,6 @@
 Sources: 'INFORMATION_SCHEMA Tables' of MySQL 5.7 and 8.4, and of MariaDB 10.11.
 """
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator

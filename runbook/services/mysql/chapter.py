@@ -1,7 +1,5 @@
 """Chapter 6: MySQL as a Docker task of Marathon, from its image to data that outlives the container."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pandas as pd

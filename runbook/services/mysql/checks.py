@@ -9,8 +9,6 @@ Durability is proved by a row that is written before a container is killed, and 
 the database `runbook_drill`, which exists only meanwhile.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime

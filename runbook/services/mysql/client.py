@@ -8,8 +8,6 @@ Sources: PyMySQL's documentation; MySQL 5.7, 'Server Error Message Reference', '
 'Environment Variables' (MYSQL_PWD). `docker exec` accepts variables only from 1.13 on, hence the shell in between.
 """
 
-from __future__ import annotations
-
 import re
 import ssl
 import struct

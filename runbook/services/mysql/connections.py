@@ -6,8 +6,6 @@ open transactions of InnoDB are then the nearest answer.
 Sources: 'The INFORMATION_SCHEMA PROCESSLIST Table', '… INNODB_TRX Table' and 'The metadata_locks Table' of MySQL 5.7.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import cached_property

@@ -6,8 +6,6 @@ The password is the first line of its input.
 Sources: 'mysql Client Options' of MySQL 5.7 and 8.4, and of MariaDB 10.11.
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from collections.abc import Callable, Iterable, Iterator, Sequence

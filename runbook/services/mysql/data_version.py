@@ -4,8 +4,6 @@ Sources: InnoDB's LOG_HEADER_CREATOR, 32 bytes at offset 16 of each redo log, fr
 mysql_upgrade_history, as MySQL 8.4.2 writes it; the variables MYSQL_VERSION and MARIADB_VERSION of the official images.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 

@@ -5,8 +5,6 @@ express in a default or in a member of ENUM or SET (seen with MySQL 5.7.20). DEF
 number, and a temporary copy of the column has the real texts.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 

@@ -1,7 +1,5 @@
 """The step that deploys MySQL (2016 guide, 6.2). It refuses to start the server without its data."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Where a current password of MySQL is readable on the host with the data."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 

@@ -6,8 +6,6 @@ line, MariaDB one. Both escape line breaks in values; only the bodies of routine
 Sources: dumps of MySQL 5.7.20 and 8.4, and of MariaDB 10.11.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 

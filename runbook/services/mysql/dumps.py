@@ -5,8 +5,6 @@ The password is the first line of the programs' standard input, as in `client.ex
 Sources: the references of mysqldump and mysql (MySQL 5.7 and 8.4, MariaDB 10.11).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 

@@ -3,8 +3,6 @@
 `checks` has the rows and judges them.
 """
 
-from __future__ import annotations
-
 import time
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace

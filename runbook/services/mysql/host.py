@@ -1,7 +1,5 @@
 """The host that holds MySQL's data: its image, data directory, and containers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import PurePosixPath

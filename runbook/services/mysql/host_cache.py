@@ -3,8 +3,6 @@
 Source: 'DNS Lookups and the Host Cache' of MySQL 5.7.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

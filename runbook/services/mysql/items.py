@@ -3,8 +3,6 @@
 Text is decoded with `surrogateescape`: a routine is kept in the character set of the client that created it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Mapping

@@ -1,7 +1,5 @@
 """The working data of a restore in the server: staging databases, raised settings, and the items that it replaces."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Iterator

@@ -6,8 +6,6 @@ afterwards is in the middle of its work on them. The locks end with the session.
 Sources: 'LOCK TABLES and UNLOCK TABLES Statements' and 'Metadata Locking' of MySQL 5.7.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from runbook._util.wording import first, plural

@@ -3,8 +3,6 @@
 The image sets users and passwords only in an empty data directory, so no restart makes the server accept other ones.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

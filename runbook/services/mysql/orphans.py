@@ -4,8 +4,6 @@ MySQL 5.7 also leaves one when it drops a table whose .frm is corrupt. MySQL 8 h
 Sources: 'Troubleshooting InnoDB Data Dictionary Operations' and 'Mapping of Identifiers to File Names' of MySQL 5.7.
 """
 
-from __future__ import annotations
-
 import re
 
 from runbook.services.mysql.console import SqlConsole

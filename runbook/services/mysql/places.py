@@ -3,8 +3,6 @@
 A directory counts as initialised if it contains `mysql`, the test of docker-entrypoint.sh in docker-library/mysql.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import partial

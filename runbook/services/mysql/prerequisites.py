@@ -8,8 +8,6 @@ loaded; they are listed here as well.
 Sources: the 2016 guide's 6.3; offers and flags of Mesos 0.28.0; MySQL's documentation, 'How MySQL Uses Memory'.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 

@@ -1,7 +1,5 @@
 """Read the links between tables: foreign keys, and the AUTO_INCREMENT counters that hand out their values."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 

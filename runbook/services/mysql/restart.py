@@ -1,7 +1,5 @@
 """Why an app from `mysql.definition` must not be started or restarted."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -7,8 +7,6 @@ the bytes that are stored, and ENUM, SET and BIT as numbers. No function of the 
 CHECKSUM TABLE is not used, because it depends on the row format and on the server's version.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 

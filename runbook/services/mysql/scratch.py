@@ -1,7 +1,5 @@
 """A MySQL server for a trial: a container of the site's image without network, which is removed with its data."""
 
-from __future__ import annotations
-
 import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -22,8 +22,6 @@ docker-library/mysql (4dd3313 added `_FILE`; 5b1a6a2 put the script into PATH): 
 directory is empty, and runs a command other than mysqld unchanged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 

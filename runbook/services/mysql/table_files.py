@@ -3,8 +3,6 @@
 Those are the files of a corrupt table, and those that the catalog does not show, such as MyISAM's without a .frm file.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from datetime import UTC, datetime
 

@@ -1,7 +1,5 @@
 """Tables about MySQL: its app, what clients see, and how to connect (2016 guide, 6.2 and 6.4)."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import pandas as pd

@@ -1,7 +1,5 @@
 """The questions to the hosts themselves."""
 
-from __future__ import annotations
-
 import re
 
 from runbook.cluster.cluster import Cluster, question

@@ -3,8 +3,6 @@
 Source: 'Configuring a registry' of docker/distribution.
 """
 
-from __future__ import annotations
-
 from runbook.services.common.host_data import data_volumes
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.normal_form import image_of

@@ -9,8 +9,6 @@ all output.
 Source: 'Token Authentication Specification' of Docker's distribution; RFC 7235 for the challenges.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 import threading

@@ -9,8 +9,6 @@ CAs, and would refuse certificates that Docker accepts.
 Sources: 'Verify repository client with certificates' of Docker's documentation; RFC 5280, RFC 6125.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import stat
 from collections.abc import Iterator, Sequence

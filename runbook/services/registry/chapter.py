@@ -1,7 +1,5 @@
 """Chapter 7: the private registry, from Docker's trust on every host to an image that is pushed and pulled back."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial

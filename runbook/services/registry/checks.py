@@ -6,8 +6,6 @@ registry, as in the 2016 guide. A name that already refers to another image, in 
 overwritten.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import re

@@ -18,8 +18,6 @@ Differences between versions:
 Source: 'Docker Registry HTTP API V2' and `registry/handlers` of distribution; recorded from 2.8.2.
 """
 
-from __future__ import annotations
-
 import hashlib
 import threading
 import time

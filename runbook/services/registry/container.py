@@ -3,8 +3,6 @@
 Used for the registry and for the registry web UI. Source: 'Inspect a container' of Docker's Engine API.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any

@@ -6,8 +6,6 @@ files or links are gone. It checks no content that it serves, and an upload neve
 Source: `registry/storage/paths.go`, `blobstore.go`, `blobwriter.go` and `cache/memory` of distribution 2.3.0 and 2.8.2.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The errors that Docker prints when a push or a pull fails, in chapter 7 or for a task (2016 guide, 7.5)."""
 
-from __future__ import annotations
-
 import re
 
 from runbook.cluster.causes import KnownCause

@@ -3,8 +3,6 @@
 Source: 'Errors' of Docker's HTTP API V2; `registry/api/v2/errors.go` of distribution; recorded from 2.8.2.
 """
 
-from __future__ import annotations
-
 import http.client
 import json
 import ssl

@@ -4,8 +4,6 @@ Chapters 5 and 6 start them. A plan cannot name their containers, so its gate na
 That approves the restart only while every other container of the host is as the plan listed it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 

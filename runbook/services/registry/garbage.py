@@ -12,8 +12,6 @@ Sources: 'Garbage collection' of Docker's documentation; `registry/storage/garba
 3.1, whose output is parsed here.
 """
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Iterator, Mapping

@@ -6,8 +6,6 @@ version 2 lists a repository that has lost its directory `_layers`.
 Source: `registry/storage/catalog.go` of distribution 2.3.0 and 2.8.2.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ Sources: `resolveConfiguration` in registry/registry.go, configuration/parser.go
 distribution; 'Configuring a registry' of Docker's documentation.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Mapping

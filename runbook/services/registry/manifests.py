@@ -7,8 +7,6 @@ contains no sizes and whose digest excludes its signatures.
 Source: 'Image Manifest V 2, Schema 1' and 'Schema 2' of Docker's distribution; OCI's image-spec.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping

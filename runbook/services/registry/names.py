@@ -3,8 +3,6 @@
 Source: `reference/reference.go` of Docker's distribution; its 'HTTP API V2', 'Overview' and 'Content Digests'.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from typing import NamedTuple

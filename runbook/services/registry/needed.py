@@ -5,8 +5,6 @@ whatever hides a repository from the catalog (`inventory.py`) makes garbage of i
 the files, and a collection is refused if it would remove anything that they require, whatever the cause.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, replace

@@ -3,8 +3,6 @@
 Sources: `docker info`, which shows the daemon's proxy settings; Go's golang.org/x/net/http/httpproxy.
 """
 
-from __future__ import annotations
-
 import ipaddress
 
 HINT = (

@@ -1,7 +1,5 @@
 """The questions to the registry. A reading of the cluster asks each once."""
 
-from __future__ import annotations
-
 from datetime import datetime
 
 from runbook.cluster.cluster import Cluster, client_question, question

@@ -3,8 +3,6 @@
 Sources: those of `runbook.services.registry.location`; `registry/storage/paths.go` of distribution.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any

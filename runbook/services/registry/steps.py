@@ -12,8 +12,6 @@ Sources: 'Deploying a registry server' and 'Configuring a registry' of Docker's 
 `runbook.services.registry.trust`.
 """
 
-from __future__ import annotations
-
 import ipaddress
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace

@@ -6,8 +6,6 @@ not name it (distribution/distribution#1960).
 Source: `registry/storage/paths.go` and `linkedblobstore.go` of distribution: a `link` file contains a digest.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 Source: 'Deleting an Image' of Docker's HTTP API V2: a manifest is deleted by its digest, together with all its tags.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import pandas as pd

@@ -13,8 +13,6 @@ Sources: dockerd's reference ('Daemon configuration file', 'Configuration reload
 and 'Verify repository client with certificates' of Docker's documentation; systemd.unit(5), systemd.exec(5).
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterable, Mapping, Sequence

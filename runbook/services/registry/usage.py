@@ -3,8 +3,6 @@
 A host keeps an image that it has pulled, so an app that has lost its image fails only on the next host.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterator, Mapping
 

@@ -1,7 +1,5 @@
 """Chapter 8: the registry web UI, from its image to a page that lists what the registry has."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pandas as pd

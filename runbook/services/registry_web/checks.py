@@ -1,7 +1,5 @@
 """Checks of chapter 8: the web UI lists what the registry has, and queries the address of the registry."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 

@@ -8,8 +8,6 @@ reach its registry, early versions answer with status 500, later versions with a
 Source: RepositoryController.groovy and views/repository/index.gsp of github.com/mkuchin/docker-registry-web.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass
 from html.parser import HTMLParser

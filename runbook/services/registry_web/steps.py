@@ -11,8 +11,6 @@ the registry console delete tags behind a gate.
 Source: README, Config.groovy and WEB-INF/config.yml of github.com/mkuchin/docker-registry-web.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Mapping

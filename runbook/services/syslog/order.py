@@ -9,8 +9,6 @@ Sources: rsyslog's documentation, 'Filter Conditions', 'Expressions', 'include',
 rsyslog.conf(5).
 """
 
-from __future__ import annotations
-
 import fnmatch
 import operator
 import re

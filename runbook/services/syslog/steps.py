@@ -5,8 +5,6 @@ it to one file per program, but lack `stop`, so every line also goes to /var/log
 (Marathon's has 120 MB after a week). Sources: rsyslog's documentation (omfile, `stop`), logrotate(8).
 """
 
-from __future__ import annotations
-
 import re
 import secrets
 from pathlib import PurePosixPath

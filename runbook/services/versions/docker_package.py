@@ -3,8 +3,6 @@
 Sources: rpm(8); docker-ce.spec, which obsoletes docker-engine.
 """
 
-from __future__ import annotations
-
 from runbook.hosts.facts import Found, HostFacts
 from runbook.hosts.facts.docker import DockerInfo
 from runbook.hosts.facts.files import PathStatus

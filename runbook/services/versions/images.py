@@ -1,7 +1,5 @@
 """The images of a site as steps. That of MySQL cannot change its version under the same tag."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from runbook.services.versions.table import version_of_tag

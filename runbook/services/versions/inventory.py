@@ -3,8 +3,6 @@
 Sources: rpm(8); proc(5). The daemons of Mesos, and Marathon, load a library whose name has the version of Mesos.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field

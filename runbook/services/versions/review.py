@@ -1,7 +1,5 @@
 """Find the problems with the pinned, installed and planned versions of a host."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 

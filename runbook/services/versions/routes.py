@@ -7,8 +7,6 @@ line, and docs/docs/upgrade/index.md; ZooKeeper, zookeeperReconfig.md and zookee
 the registry, manifest/ (OCI from 2.7); MySQL's manual, 'Upgrade Paths' and 'Downgrading'.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The packages of Mesos and Marathon. A change of their version is an upgrade: judged, gated, and in order."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 

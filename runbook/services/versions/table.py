@@ -1,7 +1,5 @@
 """The supported versions, and the combinations that must not meet. docs/reference/versions.md prints this table."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -6,8 +6,6 @@ Jetty, so an installation without that library has none.
 Sources: AdminServerFactory, JettyAdminServer and QuorumPeer of 3.8.4.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass

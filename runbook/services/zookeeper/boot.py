@@ -6,8 +6,6 @@ It runs zkServer.sh, so the script and its pid file still work by hand. It does 
 Sources: systemd.service(5) and systemd.exec(5) of systemd 219.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace

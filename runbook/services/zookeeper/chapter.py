@@ -1,7 +1,5 @@
 """Chapter 1: join the ZooKeeper servers, from Hadoop's distribution or from Apache's archive, into one ensemble."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import partial
 

@@ -4,8 +4,6 @@ Sources: ZooKeeper's Administrator's Guide ("ZooKeeper Commands: The Four Letter
 answers of real members in tests/payloads/zookeeper-*.
 """
 
-from __future__ import annotations
-
 import re
 import time
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ Sources: java.util.Properties.load (Java SE API); QuorumPeerConfig.parseProperti
 QuorumHierarchical and ConfCommand of 3.4.6 and 3.8; zkServer.sh of 3.4.6.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping

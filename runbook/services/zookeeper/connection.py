@@ -1,7 +1,5 @@
 """The steps for /etc/mesos/zk (1.1). Masters, slaves and Marathon read that file at their next start, or crash."""
 
-from __future__ import annotations
-
 from runbook.cluster.daemon import daemon_of
 from runbook.engine.hosts import Hosts
 from runbook.engine.step import FactStep

@@ -1,7 +1,5 @@
 """ZooKeeper as a `Daemon`: start and restart the members one at a time, and check each before the next one."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, partial

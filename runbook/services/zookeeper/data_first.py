@@ -4,8 +4,6 @@ An election prefers the latest epoch, and then the latest transaction, but only 
 (FastLeaderElection.totalOrderPredicate).
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from runbook.engine.checks import CheckOutcome

@@ -9,8 +9,6 @@ log, and its pid file.
 Sources: zkServer.sh and zkEnv.sh of 3.4.6 and 3.8.4; FileTxnSnapLog.java.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 import shlex

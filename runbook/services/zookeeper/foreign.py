@@ -1,7 +1,5 @@
 """Find the members' settings and files that match neither a parameter nor ZooKeeper's defaults."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial

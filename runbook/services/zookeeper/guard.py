@@ -1,7 +1,5 @@
 """The preconditions of every start, restart and stop of a member."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 

@@ -3,8 +3,6 @@
 Sources: the layout of zookeeper-3.4.x.tar.gz and apache-zookeeper-3.x-bin.tar.gz; zkEnv.sh of 3.4.6 and 3.8.4.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial

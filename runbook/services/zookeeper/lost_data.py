@@ -6,8 +6,6 @@ A start loads the newest snapshot and replays the logs (FileTxnSnapLog.restore).
 that snapshot.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from typing import Self

@@ -4,8 +4,6 @@ In Marathon 1.1, a leader that lost its ZooKeeper session may continue to answer
 Deployments then wait until this leader abdicates (d2iq-archive/marathon#4227, observed with Marathon 1.1.2).
 """
 
-from __future__ import annotations
-
 import uuid
 from contextlib import suppress
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """The daemon of a member: when it must restart, as which user, and whether zkServer.sh or a unit starts it."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace

@@ -4,8 +4,6 @@ Of two members, the one with the higher id connects to the other's election port
 to the quorum port of the leader, which any voter may become during a rolling restart.
 """
 
-from __future__ import annotations
-
 from itertools import permutations
 
 from runbook.cluster.cluster import Afresh, Cluster

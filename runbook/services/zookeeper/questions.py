@@ -1,7 +1,5 @@
 """The questions to ZooKeeper. A reading of the cluster asks each once."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Mapping

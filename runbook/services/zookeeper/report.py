@@ -1,7 +1,5 @@
 """A member's processes, data files and logs, which the rules read in addition to `HostMember`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field

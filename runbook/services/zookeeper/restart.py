@@ -6,8 +6,6 @@ gets them again. A unit cannot be given them, so such a restart is refused.
 Sources: zkServer.sh and zkEnv.sh of ZooKeeper 3.4 to 3.8.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Compare the running members with their files: the process, its id, its settings, and the list of members."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

@@ -7,8 +7,6 @@ Sources: the server's code at each release from 3.4.6 to 3.7.2, and at 3.8.4. A 
 release that has it, or under its series.
 """
 
-from __future__ import annotations
-
 from fnmatch import fnmatchcase
 
 from runbook.services.versions.table import VersionRange

@@ -1,7 +1,5 @@
 """The desired state of a ZooKeeper host: myid, zoo.cfg and the daemon (2016 guide: 1, 2.2.1, 2.2.2)."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace

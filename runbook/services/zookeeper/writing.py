@@ -1,7 +1,5 @@
 """Write the settings and the members to zoo.cfg, behind the gates of the restart that will follow."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Mapping, Sequence

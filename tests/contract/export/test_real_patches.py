@@ -1,7 +1,5 @@
 """A real kubectl builds the export as a Kustomize base, and a real kube-apiserver accepts what decisions repair."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The command of the report gives each value, byte for byte, to a real kube-apiserver and a real Docker Compose."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

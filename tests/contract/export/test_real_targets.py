@@ -4,8 +4,6 @@ RUNBOOK_CONTRACT_APPS names a directory with further definitions, which are expo
 RUNBOOK_CONTRACT_GATEWAY_API names the directory `config/crd/standard` of the Gateway API, and adds its routes.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

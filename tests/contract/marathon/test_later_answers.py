@@ -1,7 +1,5 @@
 """The runbook's clients with the answers that Marathon 1.8.222 and Mesos 1.11.0 gave (tests/payloads)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any

@@ -1,7 +1,5 @@
 """The runbook's clients and checks with doubles of Mesos 1.11 and Marathon 1.8 (`doubles/common/releases.py`)."""
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Iterator
 from pathlib import Path

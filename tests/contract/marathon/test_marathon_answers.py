@@ -1,7 +1,5 @@
 """The runbook's client with the answers that Marathon 1.1.1 gave (tests/payloads/marathon-1.1.1/http)."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from typing import Any

@@ -1,7 +1,5 @@
 """The runbook's own client and steps with Marathon: requests are accepted, and answers are understood."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any

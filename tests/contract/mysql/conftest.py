@@ -1,7 +1,5 @@
 """An empty server of each flavor, as a `Bench`. All tests share these servers."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

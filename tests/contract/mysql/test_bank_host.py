@@ -1,7 +1,5 @@
 """Whole commands on the host of `make soak-bank`."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import signal

@@ -4,8 +4,6 @@ RUNBOOK_CONTRACT_SEEDS=N draws N schemas for each server instead of one. It also
 otherwise run on 5.7 alone.
 """
 
-from __future__ import annotations
-
 import hashlib
 import itertools
 import json

@@ -1,7 +1,5 @@
 """Clients, checks and diagnosis of chapter 6 against a real MySQL 5.7 or later. Hints are tested by following them."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

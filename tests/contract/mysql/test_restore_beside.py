@@ -1,7 +1,5 @@
 """`restore --into`, and the position of a backup in the binary log, on real servers."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import threading

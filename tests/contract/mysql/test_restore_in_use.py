@@ -1,7 +1,5 @@
 """A restore while clients use the server, on MySQL 5.7.20 and 8.4 and MariaDB, in the order of a whole run."""
 
-from __future__ import annotations
-
 import re
 import threading
 from collections.abc import Callable, Iterator, Sequence

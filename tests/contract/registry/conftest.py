@@ -7,8 +7,6 @@ loopback; those with other settings (read-only, TLS, tokens, …) do so in any c
 RUNBOOK_CONTRACT_REGISTRY_COMMAND replaces that package: a command that serves with the configuration file after it.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

@@ -1,7 +1,5 @@
 """The part `registry` against real registries with the cache of the official image, on a host on the loopback."""
 
-from __future__ import annotations
-
 import base64
 import json
 import shutil

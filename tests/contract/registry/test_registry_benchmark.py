@@ -1,7 +1,5 @@
 """The benchmarks of the catalog and of the backup work with every client."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

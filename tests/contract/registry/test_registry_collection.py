@@ -1,7 +1,5 @@
 """What a garbage collection and a deletion must keep, with the collector of a real registry on a loopback host."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

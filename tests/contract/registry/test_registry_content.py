@@ -1,7 +1,5 @@
 """A real registry: its content as the client reads it, and changes by the client."""
 
-from __future__ import annotations
-
 import hashlib
 from dataclasses import replace
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """Images are copied from the registry under test to an empty one."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The registry's answers, compared with those of 2.3.0 and 3.0.0 in tests/payloads (see replay.py)."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Real registries with different settings: deletion, read-only, page size, TLS, htpasswd, tokens."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Iterator

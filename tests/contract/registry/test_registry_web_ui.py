@@ -1,7 +1,5 @@
 """The double of the registry web UI with a real registry that has TLS and a user, as in chapter 8."""
 
-from __future__ import annotations
-
 import base64
 import threading
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """A database, judged by CHECKSUM TABLE and the catalog, through the server's port."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

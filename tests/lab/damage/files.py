@@ -1,7 +1,5 @@
 """Data directories and configuration files, judged by find and md5sum."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from tests.soak.schedule import HOSTS

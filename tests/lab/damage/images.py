@@ -1,7 +1,5 @@
 """Images, judged by downloading every byte from a registry that has just started, and so has nothing in its cache."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import random

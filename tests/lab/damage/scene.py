@@ -1,7 +1,5 @@
 """Several targets, and the state in which they were saved."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Apps, the maintenance schedule and Marathon's znodes, judged by plain requests."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

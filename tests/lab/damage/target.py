@@ -1,7 +1,5 @@
 """What all targets share."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from typing import Any
 

@@ -5,8 +5,6 @@ With RUNBOOK_KUBERNETES_KEEP=1 the cluster stays up, and the next run uses it. R
 `runbook lab down`, which cannot remove a network that is in use.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

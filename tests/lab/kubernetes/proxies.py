@@ -4,8 +4,6 @@ The lab has no marathon-lb, Mesos-DNS or virtual addresses. `OldNetwork` stands 
 without any code of the export. It follows marathon-lb's `marathon_lb.py` and Mesos-DNS' `docs/docs/naming.md`.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from dataclasses import dataclass

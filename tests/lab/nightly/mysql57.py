@@ -1,7 +1,5 @@
 """The real MySQL 5.7 from conda-forge as a further app of the lab, and clients that write to it."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

@@ -3,8 +3,6 @@
 It sees this checkout, its environment and some programs read-only, and nothing else of this machine.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

@@ -1,7 +1,5 @@
 """The definitions of the probe, and the files that it fetches."""
 
-from __future__ import annotations
-
 import gzip
 from typing import Any
 

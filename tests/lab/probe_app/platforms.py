@@ -1,7 +1,5 @@
 """Run the probe under Marathon, Compose and Kubernetes, and read what it reports."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

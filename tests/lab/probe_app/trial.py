@@ -1,7 +1,5 @@
 """Take the same apps through a start, a crash, a failing check and an update on each platform."""
 
-from __future__ import annotations
-
 import json
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator

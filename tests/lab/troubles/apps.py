@@ -1,7 +1,5 @@
 """Troubles of a new app, whose deployment therefore does not end."""
 
-from __future__ import annotations
-
 from functools import partial
 from typing import Any
 

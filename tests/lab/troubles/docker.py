@@ -1,7 +1,5 @@
 """Troubles of Docker, of the registry and of MySQL."""
 
-from __future__ import annotations
-
 from tests.lab.troubles import apps
 from tests.lab.troubles.hosts import registry_is_silent
 from tests.lab.troubles.trouble import HOST, Choice, Trouble, fails, in_turn, keep, on, put_back, succeeds

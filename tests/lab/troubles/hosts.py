@@ -1,7 +1,5 @@
 """Troubles below the daemons. Full disks are small tmpfs; each kernel setting belongs to a node's own namespace."""
 
-from __future__ import annotations
-
 from tests.lab.troubles import zookeeper
 from tests.lab.troubles.trouble import ADDRESS, HOST, Choice, Trouble, fails, keep, keeps_ending, on, put_back, succeeds
 from tests.lab.troubles.zookeeper import DATA, PROCESS, START, START_IN_VAIN, STOP

@@ -1,7 +1,5 @@
 """Troubles of the daemons of Mesos and Marathon, which are doubles on the lab."""
 
-from __future__ import annotations
-
 from tests.lab.troubles import apps
 from tests.lab.troubles.trouble import HOST, Choice, Trouble, fails, in_turn, keep, keeps_ending, on, put_back
 from tests.soak.cluster import Cluster

@@ -1,7 +1,5 @@
 """The runbook as a person at a terminal meets it: its commands, and the findings that they print."""
 
-from __future__ import annotations
-
 import math
 import os
 import re

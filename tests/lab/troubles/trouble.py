@@ -1,7 +1,5 @@
 """How a trouble is declared. Plants, conditions and choices reach the lab without the runbook."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

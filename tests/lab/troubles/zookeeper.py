@@ -1,7 +1,5 @@
 """Troubles of ZooKeeper. The lab's has no unit, like that of the document."""
 
-from __future__ import annotations
-
 from tests.lab.troubles.trouble import HOST, Choice, Trouble, in_turn, keep, on, put_back
 from tests.soak.cluster import Cluster
 

@@ -1,7 +1,5 @@
 """`python -m tests.soak.bank`, which `make soak-bank` runs."""
 
-from __future__ import annotations
-
 import itertools
 import logging
 import signal

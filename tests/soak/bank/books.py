@@ -1,7 +1,5 @@
 """Create the bank's tables, and read them from the server, and from backups as docs/backup-format.md describes."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

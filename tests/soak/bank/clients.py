@@ -1,7 +1,5 @@
 """The bank's clients. They note each commit that the server has acknowledged, and go on after an error."""
 
-from __future__ import annotations
-
 import itertools
 import random
 import threading

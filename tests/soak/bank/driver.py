@@ -1,7 +1,5 @@
 """Play rounds: run the commands of the product as an operator would, among clients, and collect what they left."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -3,8 +3,6 @@
 The scripts of the product run on this machine. Each has a mount namespace with a /var/lib of its own.
 """
 
-from __future__ import annotations
-
 import json
 import random
 import secrets

@@ -1,7 +1,5 @@
 """Find the violations in what the bank saw. Each rule is a pure function of one round."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Everything that the bank saw, as data. Times are seconds since the epoch."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal, Self

@@ -1,7 +1,5 @@
 """The texts of the bank: a line for each round, the counts and the violations."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable
 

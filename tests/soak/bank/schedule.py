@@ -1,7 +1,5 @@
 """The rounds that follow from a seed. Each backs up a bank in use, and restores it among the visits of a plot."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A board for a test's kernel. Marathon, Mesos and the registry are the test's own servers; nothing uses SSH."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path

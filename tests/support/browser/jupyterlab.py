@@ -1,7 +1,5 @@
 """A JupyterLab with temporary directories, which listens on the loopback and connects to no other server."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

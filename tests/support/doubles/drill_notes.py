@@ -1,7 +1,5 @@
 """The notes of drills in memory, for chapters whose hosts have no SSH."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook.services.common.drills import DrillNote, RememberedDrill

@@ -1,7 +1,5 @@
 """A server on the loopback that answers exactly what a test says, byte for byte, misbehaviour included."""
 
-from __future__ import annotations
-
 import json
 import socket
 import struct

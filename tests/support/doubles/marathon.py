@@ -1,7 +1,5 @@
 """A Marathon on the loopback that stores apps and starts their tasks at once, and a site that uses it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -3,8 +3,6 @@
 The client itself is tested against recorded answers, and against a real registry (tests/contract/registry).
 """
 
-from __future__ import annotations
-
 import json
 import threading
 from collections import Counter

@@ -1,7 +1,5 @@
 """A double of Dask's client, for tests of what the command decides. `test_fleet_commands.py` uses the real one."""
 
-from __future__ import annotations
-
 from concurrent.futures import Future
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """Three slaves with their leader, Marathon and SSH in memory, for the drain. Nothing is sent to any address."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from copy import deepcopy
 from itertools import count

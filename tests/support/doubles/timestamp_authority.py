@@ -1,7 +1,5 @@
 """A timestamp authority (RFC 3161) on the loopback, which answers by `openssl ts`."""
 
-from __future__ import annotations
-
 import subprocess
 import threading
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Source: 'Token Authentication Specification' and 'Token Authentication Implementation' of Docker's distribution.
 """
 
-from __future__ import annotations
-
 import base64
 import json
 import threading

@@ -1,7 +1,5 @@
 """This machine's own shells as a host: the scripts of steps run for real, in a directory of the test."""
 
-from __future__ import annotations
-
 import base64
 import grp
 import os

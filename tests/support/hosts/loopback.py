@@ -1,7 +1,5 @@
 """Loopback SSH servers as the hosts of a site. Their state directory is `state` in the home of each."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Iterable, Iterator

@@ -5,8 +5,6 @@ directory `bin/` in it comes first in PATH, for doubles of programs. When a conn
 are closed, but the commands keep running, as with OpenSSH's sshd.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import signal

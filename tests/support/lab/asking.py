@@ -1,7 +1,5 @@
 """How tests read the state of nodes without the runbook, and how they wait for it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from rehearsal import Node

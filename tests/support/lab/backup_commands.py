@@ -1,7 +1,5 @@
 """`runbook backup` and `runbook restore` as an operator runs them, on an encrypted directory of backups."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The lab behind a firewall that lets this machine reach one port: 22 of the first node, the bastion."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager

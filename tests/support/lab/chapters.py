@@ -1,7 +1,5 @@
 """Chapters in tests on nodes: their notebooks, their journals, and parameters that differ from the lab's."""
 
-from __future__ import annotations
-
 import json
 import os
 import threading

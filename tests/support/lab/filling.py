@@ -1,7 +1,5 @@
 """What only a backup has: rows, a tag, an app with its data, and a setting, of which the parameters say nothing."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

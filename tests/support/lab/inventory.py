@@ -1,7 +1,5 @@
 """What runs and what is stored on a lab with a layout, read on its nodes with no code of runbook."""
 
-from __future__ import annotations
-
 import json
 import re
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 Its container, ports and directory differ from those of other chapters.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

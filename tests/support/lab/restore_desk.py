@@ -1,7 +1,5 @@
 """A working directory on this machine, in which the commands of the guides to restoring run as they are written."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -9,8 +9,6 @@
 | registry | its access log |
 """
 
-from __future__ import annotations
-
 import base64
 import gzip
 import re

@@ -1,7 +1,5 @@
 """The directory and the commands of an operator who has adopted the lab."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Read the shell commands that a chapter's text gives under "By hand"."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 from pathlib import Path

@@ -5,8 +5,6 @@ newer features need not be known here. `RULES` covers what these versions accept
 that cannot be parsed are rejected as well.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

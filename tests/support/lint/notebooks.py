@@ -1,7 +1,5 @@
 """Rules for the runbook's notebooks: prose, and cells that make one library call each, or query a table's frame."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Iterator
 from pathlib import Path

@@ -6,8 +6,6 @@ of steps occurs, every call of `Hosts.run` has an entry in `questions`, and ever
 a script.
 """
 
-from __future__ import annotations
-
 import ast
 import importlib
 import inspect

@@ -1,7 +1,5 @@
 """A contract for import-linter: other packages use a service only through its public modules."""
 
-from __future__ import annotations
-
 from grimp import ImportGraph
 from importlinter import Contract, ContractCheck, fields, output
 

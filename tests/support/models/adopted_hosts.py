@@ -1,7 +1,5 @@
 """What the hosts of a site report to `adopt` after all chapters: the inverse of reading parameters from hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

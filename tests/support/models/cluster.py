@@ -1,7 +1,5 @@
 """A cluster as data, for the rules of the catalogue: hosts are models, and each question has a given answer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any

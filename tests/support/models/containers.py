@@ -1,7 +1,5 @@
 """Models of hosts whose Docker has given containers and images."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any

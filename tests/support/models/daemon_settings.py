@@ -1,7 +1,5 @@
 """What the chapters write for a master, a slave or Marathon, without the steps that report drift or start it."""
 
-from __future__ import annotations
-
 from runbook.engine.step import FactStep
 from runbook.services.common.daemon.desired import seen_from
 from runbook.services.common.daemon.flag_source import Edit, FlagSource

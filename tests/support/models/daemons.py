@@ -5,8 +5,6 @@ start(host, "mesos-master")  # with the flags of its files, as the package's scr
 host.write("/etc/mesos-master/quorum", "3\\n", modified=LATER)
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Mapping
 

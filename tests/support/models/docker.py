@@ -1,7 +1,5 @@
 """Docker on a `ModelHost`: its unit, its daemon, the daemon's report, and containers."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any

@@ -1,7 +1,5 @@
 """Working clusters that others have set up, drawn from a seed: uneven hosts with unusual values."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """Hosts whose programs print what a test gives them. The product's own parsers read it."""
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Callable, Mapping

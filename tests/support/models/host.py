@@ -1,7 +1,5 @@
 """A host as data. It answers facts without scripts, so the product decides on whatever state a test describes."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace

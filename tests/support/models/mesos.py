@@ -1,7 +1,5 @@
 """Models of hosts with Mesos: its daemons, the registration of a slave, its executors and their containers."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Self

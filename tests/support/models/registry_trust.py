@@ -1,7 +1,5 @@
 """Docker's trust, as it is read from a model of a host."""
 
-from __future__ import annotations
-
 from runbook.hosts.facts.docker import SETTINGS
 from runbook.hosts.facts.files import FileDigest
 from runbook.services.registry.trust import Trust

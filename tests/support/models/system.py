@@ -1,7 +1,5 @@
 """A `ModelHost` as a machine: its addresses, its system, and its disks."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from runbook.hosts.facts.disks import DeletedFiles, Disk, DiskSpace, LargeFiles, QuickUsage, XfsHasFileTypes

@@ -1,7 +1,5 @@
 """A real kube-apiserver with its etcd, from conda-forge. Both listen on 127.0.0.1 alone; there is no kubelet."""
 
-from __future__ import annotations
-
 import json
 import socket
 import subprocess

@@ -1,7 +1,5 @@
 """A real MariaDB on the loopback. conda-forge has no server, so Debian's packages are unpacked into a cache."""
 
-from __future__ import annotations
-
 import fcntl
 import getpass
 import os

@@ -3,8 +3,6 @@
 RUNBOOK_CONTRACT_MYSQL names another installation, of 5.7 or later: a directory with `bin/mysqld` and `bin/mysql`.
 """
 
-from __future__ import annotations
-
 import getpass
 import os
 import socket

@@ -1,7 +1,5 @@
 """The part `database` on a real server, over SSH. A double of `docker exec` runs the server's programs in place."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -3,8 +3,6 @@
 If the package is not installed, it is unpacked into a temporary directory; the machine is not changed.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 import hashlib

@@ -1,7 +1,5 @@
 """A real ZooKeeper (Debian's libzookeeper-java) on the loopback, without its AdminServer."""
 
-from __future__ import annotations
-
 import shutil
 import socket
 import subprocess

@@ -1,8 +1,6 @@
 """Recorded answers of Docker (tests/payloads/docker-20.10.24), archives as `docker save` writes them, and a host whose
 `docker` is a script of the test."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import json

@@ -1,7 +1,5 @@
 """What real Mesos 0.28.0 answered and logged (see tests/payloads/README.md)."""
 
-from __future__ import annotations
-
 import json
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Recorded answers and files of real ZooKeepers (tests/payloads/zookeeper-*), and a site of three members."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from runbook.site import Site

@@ -1,7 +1,5 @@
 """Run one part of a backup as the operations do, without a record."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from runbook.engine.checks import require

@@ -1,7 +1,5 @@
 """`runbook console` and `runbook board` as processes, each with a directory of its own for its records."""
 
-from __future__ import annotations
-
 import http.client
 import os
 import re

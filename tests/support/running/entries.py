@@ -1,7 +1,5 @@
 """One notebook, run through each entry of the runbook, on a loopback host with a small real daemon."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """Schedulers, workers and fleet commands as processes, as an operator runs them."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -4,8 +4,6 @@ The network namespace has loopback and one more interface, and no way out. So ea
 or to a process that it started, however detached. All of them end with this process, the first of its PID namespace.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import socket

@@ -1,7 +1,5 @@
 """Run the daily check as its timer does, a day later each time: the chapter, its record, the briefing and the mail."""
 
-from __future__ import annotations
-
 import email
 import email.policy
 import re

@@ -1,7 +1,5 @@
 """Notebooks that end in every way, and rollouts that run them in kernels."""
 
-from __future__ import annotations
-
 import atexit
 import json
 import os

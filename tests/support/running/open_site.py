@@ -1,7 +1,5 @@
 """`runbook open` as a process."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """Open chapters on the text of a parameter file."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A user's working directory whose host is on the loopback, and the examples in the documentation."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

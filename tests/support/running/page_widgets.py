@@ -1,7 +1,5 @@
 """How tests find the widgets of a page, and wait for the threads that fill them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Backups with chosen dates and summaries, written by the store alone."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """The capacity of the slaves in a sample of Mesos' state."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Certificates made for tests: a CA of a site, and what it signs."""
 
-from __future__ import annotations
-
 import ipaddress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Schemas, values and damage drawn from a seed. Each schema has every type of column."""
 
-from __future__ import annotations
-
 import json
 import math
 import struct

@@ -1,7 +1,5 @@
 """Definitions for the tests of the export. Together they have every field that the readers know."""
 
-from __future__ import annotations
-
 from typing import Any
 
 Json = dict[str, Any]

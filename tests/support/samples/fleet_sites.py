@@ -1,7 +1,5 @@
 """A working directory with sites that have no hosts, and one chapter that obeys files (notebooks/ordered_site.py)."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import nbformat

@@ -4,8 +4,6 @@
 and from 1.5 on with the fields of the networking API in place of `ports`, `uris` and those of Docker containers.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 Json = dict[str, Any]

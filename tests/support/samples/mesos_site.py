@@ -1,7 +1,5 @@
 """A site of masters and slaves, as the chapters about Mesos know it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from runbook.site import Site

@@ -1,7 +1,5 @@
 """A site like the document's with an image of MySQL, and the container of its server, for the tests of chapter 6."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from runbook.services.mysql.host import MySqlContainer

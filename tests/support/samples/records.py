@@ -1,7 +1,5 @@
 """Records for tests: a small one, and one with everything that a report can show, hostile values included."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A site with a registry, and what its hosts print."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A backup with the part `software`, made of the packages in tests/payloads/rpm and of made-up images."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

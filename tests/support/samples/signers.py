@@ -1,7 +1,5 @@
 """Keys of OpenSSH for tests, made without a process."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey

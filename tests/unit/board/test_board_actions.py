@@ -1,7 +1,5 @@
 """The actions of the board: each asks at its gate, and ends when Marathon has accepted the change."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

@@ -1,7 +1,5 @@
 """A panel of the board in a chapter: live for a person, a plain table in batch, and gone when the chapter ends."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The page of an app lists its ended tasks, and shows both logs of each."""
 
-from __future__ import annotations
-
 import threading
 from pathlib import Path
 

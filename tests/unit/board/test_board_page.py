@@ -1,7 +1,5 @@
 """The page of the board, on a cluster in memory, and its session as a chapter."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path

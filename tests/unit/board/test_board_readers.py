@@ -1,7 +1,5 @@
 """How the board reads each system, from recorded answers and from doubles."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections import deque

@@ -1,7 +1,5 @@
 """The sources of the board: a thread each, which survives errors and never delays another one."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The table of the board sends the visible rows only; it searches and sorts in the kernel."""
 
-from __future__ import annotations
-
 import threading
 
 from runbook.pages.board.labels import LABELS, Labels

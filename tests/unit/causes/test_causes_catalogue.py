@@ -1,7 +1,5 @@
 """The catalogue as a whole: stable ids, sources, and commands that exist."""
 
-from __future__ import annotations
-
 import ast
 import re
 import shlex

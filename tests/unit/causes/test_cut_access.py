@@ -1,7 +1,5 @@
 """Every way of access is cut in turn, for all rules: the failed access comes first, and nothing is concluded."""
 
-from __future__ import annotations
-
 import socket
 import threading
 from collections.abc import Callable, Iterator

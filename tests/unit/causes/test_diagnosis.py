@@ -1,7 +1,5 @@
 """Running rules: shared and bounded reads, roots before consequences, and what counts as ruled out."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from types import SimpleNamespace

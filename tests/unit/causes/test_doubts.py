@@ -1,7 +1,5 @@
 """A part of the cluster cannot be asked: what was seen stands, and what was not is no cause."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The rules about hosts, on models."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

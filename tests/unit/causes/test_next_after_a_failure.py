@@ -1,7 +1,5 @@
 """A failed apply does not offer itself as the next command."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import replace
 from types import SimpleNamespace

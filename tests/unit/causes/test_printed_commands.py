@@ -1,7 +1,5 @@
 """A printed command is as safe as a step: what the rules may print, and when they print a start."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The rules on the answers of real Mesos 0.28.0 and Marathon 1.1.1, from tests/payloads/troubles."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from pathlib import Path
 

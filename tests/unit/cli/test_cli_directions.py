@@ -1,7 +1,5 @@
 """Wrong input is refused with a direction that can be followed, and odd text stays harmless."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

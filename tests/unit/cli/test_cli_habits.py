@@ -1,7 +1,5 @@
 """What people type out of habit: short commands, names of chapters, typos, and `--json`."""
 
-from __future__ import annotations
-
 import json
 import shlex
 import shutil

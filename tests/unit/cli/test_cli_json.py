@@ -1,7 +1,5 @@
 """With `--json`, standard output is one JSON value, and the exit status is the same as without it."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import shutil

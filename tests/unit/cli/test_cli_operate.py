@@ -1,7 +1,5 @@
 """`runbook operate` as a user meets it: the list, the help, results, JSON and completion."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The command prints to any output: any encoding, a closed stream, a reader that ended, a full disk."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Dask, Jupyter's servers and the kernels run as they would without the operator's settings for other work."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The commands listen where the manual states, and nowhere else. Each runs in a network namespace of its own."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """How to install what is missing: commands that work, and none that names the runbook on the package index."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import sys

@@ -1,7 +1,5 @@
 """Options that take several names."""
 
-from __future__ import annotations
-
 import click
 import pytest
 

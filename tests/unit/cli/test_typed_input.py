@@ -1,7 +1,5 @@
 """Input as people type and save it: it gives the result of a clean file, or a message that names the cause."""
 
-from __future__ import annotations
-
 import codecs
 import io
 import json

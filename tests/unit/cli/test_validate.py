@@ -1,7 +1,5 @@
 """`runbook validate`: what the files of a working directory alone show."""
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Iterator

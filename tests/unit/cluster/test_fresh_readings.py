@@ -1,7 +1,5 @@
 """A reading keeps its answers, so no guard, check or wait may keep a reading."""
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Callable, Iterator
 from pathlib import Path

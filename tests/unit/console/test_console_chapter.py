@@ -1,7 +1,5 @@
 """A session of the registry console as a chapter: its record, its gates, the lock, and its end."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The page of the registry console, with a registry of up to ten thousand repositories."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """`runbook console`: what it refuses before it listens, who is admitted, and how it ends."""
 
-from __future__ import annotations
-
 import signal
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Gates that need two persons."""
 
-from __future__ import annotations
-
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 

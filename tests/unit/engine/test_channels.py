@@ -1,7 +1,5 @@
 """Channels that end while data arrives, or whose connection breaks, on SSH servers of the loopback."""
 
-from __future__ import annotations
-
 import os
 import time
 

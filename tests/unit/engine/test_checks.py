@@ -1,7 +1,5 @@
 """Checks: how long a claim is evaluated, and how its result is reported."""
 
-from __future__ import annotations
-
 import io
 import itertools
 import time

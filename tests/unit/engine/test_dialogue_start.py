@@ -1,7 +1,5 @@
 """A dialogue that does not begin leaves no script waiting on the host."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """The hosts of a daemon that has never run share one turn of `Hosts.rolling`."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

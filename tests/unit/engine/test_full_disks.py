@@ -1,7 +1,5 @@
 """A full disk of a host is named with its directory. `stat` is a double that shows which directories are full."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """What approves a gate, what a plan records about it, and what a refusal explains."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import date
 

@@ -1,7 +1,5 @@
 """A change with several gates, and the diffs to which a reviewed plan is bound."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from pathlib import Path

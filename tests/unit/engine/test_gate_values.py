@@ -1,7 +1,5 @@
 """A gate shows the values that it asks about, and no secrets."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from runbook import secrets

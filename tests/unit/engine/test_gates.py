@@ -1,7 +1,5 @@
 """Gates without a person, and what is recorded of them. tests/browser has the dialog."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 from datetime import date

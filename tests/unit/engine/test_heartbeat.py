@@ -1,7 +1,5 @@
 """Time limits bound silence: work that makes progress outlasts its deadline, and work that stalls does not."""
 
-from __future__ import annotations
-
 import hashlib
 import time
 from pathlib import Path

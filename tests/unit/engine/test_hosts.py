@@ -1,7 +1,5 @@
 """Steps on many hosts over SSH: modes, failures, lost connections, waves, uploads, gates, one host after the other."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Drift that the runbook reports and leaves to the administrator: the result of such a step in each mode."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Scripts that leave nothing behind share one shell, and get a new one whenever that has failed."""
 
-from __future__ import annotations
-
 import os
 import signal
 

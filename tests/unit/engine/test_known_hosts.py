@@ -1,7 +1,5 @@
 """Host keys: known_hosts files are read like OpenSSH reads them, and every other key is refused."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Iterator
 from functools import cache

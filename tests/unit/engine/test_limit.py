@@ -1,7 +1,5 @@
 """A reviewed plan limits its apply: steps on hosts over SSH, and steps of an API."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace

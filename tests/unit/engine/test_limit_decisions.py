@@ -1,7 +1,5 @@
 """Which changes are within a reviewed plan, given what the plan listed and what the apply has done since."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

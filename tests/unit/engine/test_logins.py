@@ -1,7 +1,5 @@
 """Logins: keys of every type with old and new servers, gateways, and a named error for each refusal."""
 
-from __future__ import annotations
-
 import base64
 import socket
 import struct

@@ -1,7 +1,5 @@
 """Logins that OpenSSH manages: jump hosts, proxies, passphrases, agents, and certificates of users and hosts."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Only a refused connection shows that nothing runs."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

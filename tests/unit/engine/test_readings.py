@@ -1,7 +1,5 @@
 """A chapter fetches each fact once, and reads afresh wherever an old answer could mislead."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 from pathlib import Path

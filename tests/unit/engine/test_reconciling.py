@@ -1,7 +1,5 @@
 """What a stored state is still worth, given the files and the process; and the keys under which it is stored."""
 
-from __future__ import annotations
-
 from dataclasses import fields, replace
 
 import pytest

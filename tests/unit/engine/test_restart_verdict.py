@@ -1,7 +1,5 @@
 """The rules by which a restart counts as failed, without any host."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The results of a call on hosts: as text, as HTML, as rows."""
 
-from __future__ import annotations
-
 import io
 import re
 

@@ -1,7 +1,5 @@
 """The rollback of a restart, over SSH, with real files and a real process on each host."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

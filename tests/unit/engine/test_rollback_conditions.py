@@ -1,7 +1,5 @@
 """When a restart is rolled back, what is asked before, and what is reported. The daemon is a pair of files."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace

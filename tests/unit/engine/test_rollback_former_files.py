@@ -1,7 +1,5 @@
 """When the rollback of one file restores it, leaves it alone, or has nothing to do. The host is a table of files."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

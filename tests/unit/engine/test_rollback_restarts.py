@@ -1,7 +1,5 @@
 """Which restarts a call confirms, rolls back or leaves open, on hosts that exist only in memory."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

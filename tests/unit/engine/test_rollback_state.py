@@ -1,7 +1,5 @@
 """Which writes and restarts the state of a host remembers, whose they are, and when they end."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

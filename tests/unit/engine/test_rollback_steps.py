@@ -1,7 +1,5 @@
 """What a rollback restores, starts and reports, on hosts that exist only in memory."""
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, field, replace
 from types import SimpleNamespace

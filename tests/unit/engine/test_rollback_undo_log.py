@@ -1,7 +1,5 @@
 """What the undo log stores before a change, in the journal and in a host's state file. The host is a table of files."""
 
-from __future__ import annotations
-
 import json
 import time
 from dataclasses import asdict, dataclass, field, replace

@@ -1,7 +1,5 @@
 """Which files are rolled back because their restart did not follow, and what the operator is told about the others."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
 

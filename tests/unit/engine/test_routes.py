@@ -1,7 +1,5 @@
 """Connections to services through SSH: which server opens them, and what their failures mean."""
 
-from __future__ import annotations
-
 import ast
 import os
 import socket

@@ -1,7 +1,5 @@
 """What is shown of a script: its text without payloads and secrets, and its main lines."""
 
-from __future__ import annotations
-
 import base64
 
 import pytest

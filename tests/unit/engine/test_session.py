@@ -1,7 +1,5 @@
 """Scripts on one host: their output, deadlines, lost connections, and the lock between them."""
 
-from __future__ import annotations
-
 import threading
 
 import pytest

@@ -1,7 +1,5 @@
 """Quoting and framing: every value and every output arrives unchanged, and in its own piece."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The tests' SSH server ends what its commands have left, and no other process of this machine."""
 
-from __future__ import annotations
-
 import subprocess
 
 import psutil

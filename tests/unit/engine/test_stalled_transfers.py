@@ -1,7 +1,5 @@
 """A transfer outlasts an outage of the network that would end a script."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, nullcontext

@@ -1,7 +1,5 @@
 """Steps of users that read their host by a probe. Their chapters are in test_readings.py."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

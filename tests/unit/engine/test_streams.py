@@ -1,7 +1,5 @@
 """Binary output and input of scripts, on SSH servers of the loopback."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """Scripts as root by sudo, with a double of it. The real one is in tests/lab."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """The trace has a line for each execution and request, and nothing that was read."""
 
-from __future__ import annotations
-
 import logging
 import re
 

@@ -1,7 +1,5 @@
 """The heading of a call counts only the changes that have stayed."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook.engine.modes import Mode, Status

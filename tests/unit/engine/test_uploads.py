@@ -1,7 +1,5 @@
 """Uploads by SFTP: they are resumed, checked, and put in place as root."""
 
-from __future__ import annotations
-
 import hashlib
 import threading
 from contextlib import ExitStack

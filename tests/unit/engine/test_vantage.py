@@ -1,7 +1,5 @@
 """A connection that a host makes for this machine, through a real shell."""
 
-from __future__ import annotations
-
 import socket
 
 import pytest

@@ -1,7 +1,5 @@
 """What the engine guarantees for any step: preconditions, approvals for one plan, and the invariant of `rolling`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What ends a rolling change, and which changes of a wave stay within a reviewed plan."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 import pytest

@@ -1,7 +1,5 @@
 """`runbook export`: its sources, decisions and directory, and `compare`."""
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """`runbook export compare`: what counts as compared, and where the old side is asked."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

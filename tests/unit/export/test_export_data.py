@@ -1,7 +1,5 @@
 """What the export writes for moving data, and its scripts under the tools of GNU and of BusyBox."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Every field of a definition is accounted for, and keeps its meaning in Kubernetes and Compose."""
 
-from __future__ import annotations
-
 import copy
 import os
 import re

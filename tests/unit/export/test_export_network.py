@@ -1,7 +1,5 @@
 """An exported app is reached by the same clients as before, and reaches the same services, or it is not ready."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

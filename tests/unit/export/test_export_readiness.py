@@ -1,7 +1,5 @@
 """An ordinary app is ready. One that would lose data, a neighbour or a secret is not."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Decisions that change the files: volumes, nodes and updates. And the team's patches, which no export changes."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

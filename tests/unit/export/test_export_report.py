@@ -1,7 +1,5 @@
 """The report of an export: causes, decisions for all apps, addresses, and the exports of earlier releases."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

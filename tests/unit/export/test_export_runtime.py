@@ -1,7 +1,5 @@
 """An exported app is placed, updated, checked and started as under Marathon, or the report says how it is not."""
 
-from __future__ import annotations
-
 import gzip
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """An ordinary word is no secret, a real one reaches no file, and secrets.sh asks for the values."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

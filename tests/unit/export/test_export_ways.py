@@ -1,7 +1,5 @@
 """Whatever reached an app still does or has a remark, and nothing else does; also while some apps stay on Marathon."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

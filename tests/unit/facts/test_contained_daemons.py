@@ -1,7 +1,5 @@
 """Daemons in containers are found, with their mounts; tasks of Mesos are not."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook.services.common.daemon.launch import LaunchQuery

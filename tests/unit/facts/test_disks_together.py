@@ -1,7 +1,5 @@
 """One run of df answers for many paths."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

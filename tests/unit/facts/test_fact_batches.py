@@ -1,7 +1,5 @@
 """Facts that are fetched together have the answers that they have alone, and cost fewer processes."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Callable, Sequence

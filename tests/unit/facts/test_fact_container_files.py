@@ -1,7 +1,5 @@
 """Logs and files of containers, through the facts' own scripts and a double of Docker's client."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -3,8 +3,6 @@
 Run this file as root to record the answers again. It changes only a temporary directory.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """A program that fails, hangs or prints nothing makes its own fact unknown, and no step plans from that."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Files and processes, read by this machine's shells, find and grep."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The facts that masters and slaves need besides files, units and processes."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Facts on the recorded answers of real programs: ss and Docker."""
 
-from __future__ import annotations
-
 import json
 
 from runbook.hosts.facts import Found, Missing, Unknown

@@ -1,7 +1,5 @@
 """The reply of an HTTP server, as the real script gets it."""
 
-from __future__ import annotations
-
 import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor

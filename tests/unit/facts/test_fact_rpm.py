@@ -1,7 +1,5 @@
 """Installed packages and their files, on the answers of rpm 4.11.3."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook.hosts.facts import Found, Missing, Unknown

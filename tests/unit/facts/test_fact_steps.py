@@ -1,7 +1,5 @@
 """The facts of a step travel with the probes, and are fetched again directly after its change."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

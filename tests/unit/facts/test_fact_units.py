@@ -1,7 +1,5 @@
 """Units, and the step for a service, on the recorded answers of systemd in CentOS 7.2 and 7.9."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable
 from pathlib import Path

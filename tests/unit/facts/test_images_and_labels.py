@@ -1,7 +1,5 @@
 """Docker's registries and images, and the labels of its directories, from what the programs print."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook.hosts.facts import Found, Missing, Unknown

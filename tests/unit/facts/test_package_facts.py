@@ -1,7 +1,5 @@
 """What yum offers, and what rpm knows of providers and headers."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Attempts to connect, and the count of open files, with the programs of this machine."""
 
-from __future__ import annotations
-
 import os
 import socket
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The facts of a host's system, disks and addresses, and the functions over them."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """Users and their access, the addresses of names, and the ends of files, on this machine and in broken outputs."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

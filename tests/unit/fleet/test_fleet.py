@@ -1,7 +1,5 @@
 """The parts of a fleet run that need no scheduler: input, waves, its record, the way home of records, and health."""
 
-from __future__ import annotations
-
 import io
 import json
 import shutil

@@ -1,7 +1,5 @@
 """`runbook fleet` with real Dask, processes and kernels, on sites without hosts."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """What the command does when workers misbehave, and what a site's process does when Dask repeats its job."""
 
-from __future__ import annotations
-
 import itertools
 import socket
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """What the process of a site does with jobs that are repeated or delayed, and after its record was deleted."""
 
-from __future__ import annotations
-
 import os
 import shutil
 from contextlib import closing

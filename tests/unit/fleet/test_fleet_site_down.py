@@ -1,7 +1,5 @@
 """A fleet with a site down: `--skip`, the commands that a stopped run prints, and the output of `check`."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

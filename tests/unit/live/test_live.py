@@ -1,7 +1,5 @@
 """The live view: what events add up to, its HTML, and the outputs of a cell."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 from typing import Any

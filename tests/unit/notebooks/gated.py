@@ -1,7 +1,5 @@
 """A chapter whose changes have gates. Its cluster is the directory GATED: a file is a task that runs."""
 
-from __future__ import annotations
-
 import os
 import time
 from dataclasses import dataclass

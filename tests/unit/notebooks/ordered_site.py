@@ -1,7 +1,5 @@
 """A chapter that does on each site what the file `SITE.order` beside its parameter file contains."""
 
-from __future__ import annotations
-
 import math
 import os
 

@@ -1,7 +1,5 @@
 """A chapter for notebooks of tests. It emits the events of steps and checks without any host."""
 
-from __future__ import annotations
-
 import os
 import signal
 import sys

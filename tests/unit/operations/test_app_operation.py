@@ -1,7 +1,5 @@
 """The operation `app` with a Marathon on the loopback. The secret files on hosts are in tests/lab/test_one_app.py."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The daily check compares its findings with the last check's, and with the warnings that the site accepts."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The daily check: findings about hosts, ZooKeeper, Mesos and Marathon from their answers."""
 
-from __future__ import annotations
-
 import ast
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The diagnostic bundle: sources with time-outs and limits, masked secrets, known failures as a timeline."""
 
-from __future__ import annotations
-
 import base64
 import json
 import os

@@ -1,7 +1,5 @@
 """The frames and logs of an incident, from recorded answers of Mesos 0.28 on the loopback."""
 
-from __future__ import annotations
-
 import copy
 import json
 import re

@@ -1,7 +1,5 @@
 """A host counts as lost only if it accepts no connection, and every leader confirms that it is gone."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace

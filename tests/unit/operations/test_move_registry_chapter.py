@@ -1,7 +1,5 @@
 """A move of the registry overwrites no tag unasked, and gives no app an image that cannot be pulled."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Operations refuse wrong parameters, and unsafe changes of members, before any host is contacted."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

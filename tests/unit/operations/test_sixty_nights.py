@@ -4,8 +4,6 @@ The cluster is the recording of real Mesos 0.28.0 and Marathon 1.1.1, with the c
 store is real, but its backups hold only summaries. Rules, comparison, record, briefing and mail are the product's.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import socket

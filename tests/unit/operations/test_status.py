@@ -1,7 +1,5 @@
 """`runbook status`: the verdict on each part, and the command."""
 
-from __future__ import annotations
-
 import json
 import socket
 from collections.abc import Iterator

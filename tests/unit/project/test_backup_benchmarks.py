@@ -1,7 +1,5 @@
 """The benchmarks of znodes and data at a tiny size, and the page that the benchmarks of backups share."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The benchmark of the SSH core: hosts, tools, checks of the work, and tables."""
 
-from __future__ import annotations
-
 import getpass
 import grp
 import ipaddress

@@ -1,7 +1,5 @@
 """The line before each cell of a chapter says whether the cell reads or changes, and the chapter's code agrees."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Each changing section shows its commands, which suit CentOS 7. tests/lab/test_notebook_commands.py runs them."""
 
-from __future__ import annotations
-
 import re
 from itertools import pairwise
 from pathlib import Path

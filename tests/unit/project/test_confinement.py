@@ -1,7 +1,5 @@
 """The quick tests of root cannot write outside their directories."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor

@@ -1,7 +1,5 @@
 """requirements.lock holds every dependency, and all files ask for the same Python."""
 
-from __future__ import annotations
-
 import re
 import subprocess
 import sys

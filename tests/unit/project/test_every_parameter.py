@@ -4,8 +4,6 @@ A case names the new value and the observer that must react. An observer calls t
 send, decide or report; none returns the parameters themselves.
 """
 
-from __future__ import annotations
-
 import copy
 import dataclasses
 import json

@@ -1,7 +1,5 @@
 """`plan` and `verify` run every section of a chapter, even if no host can be reached."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

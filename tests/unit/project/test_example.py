@@ -1,7 +1,5 @@
 """The example record and the example app can be tried in a fresh checkout, and leave the user's records alone."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """The frames that the chapters return for a recorded cluster have dtypes, and missing values instead of ""."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The gates that can be approved in advance are those that parameters/README.md documents and the code names."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """No guard protects what an operator does by hand, so advice that can do harm names the harm or the precaution."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Libraries that loading a site and applying steps must not import: each would delay the start of every run."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

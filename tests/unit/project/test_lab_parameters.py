@@ -1,7 +1,5 @@
 """The lab fits the product: its parameter file is a valid site, its doubles accept the product's flags."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Tests run without the caller's settings of Python, locale and terminal; the targets for operators keep them."""
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

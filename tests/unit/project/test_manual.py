@@ -1,7 +1,5 @@
 """The links and command lines of the manual lead somewhere."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

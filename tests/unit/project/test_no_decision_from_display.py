@@ -1,7 +1,5 @@
 """Decide on data, draw last: no code examines a mark, a summary, a manifest's sentence, or a failure's name."""
 
-from __future__ import annotations
-
 import ast
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The runbook's notebooks follow the rules of `notebook_lint.py`, and open their chapters alike."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

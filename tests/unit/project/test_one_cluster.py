@@ -1,7 +1,5 @@
 """A service is read by the questions of a `Cluster`. Only their modules open a client for that."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A host's processes, packages, units and containers are read in `runbook/hosts/facts/`, and nowhere else."""
 
-from __future__ import annotations
-
 import inspect
 import re
 

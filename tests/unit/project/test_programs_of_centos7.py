@@ -1,7 +1,5 @@
 """Facts with doubles of programs that behave like those of CentOS 7."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

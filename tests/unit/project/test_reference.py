@@ -1,7 +1,5 @@
 """The generated parts of the documentation are complete, and in step with the code."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

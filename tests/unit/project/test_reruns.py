@@ -1,7 +1,5 @@
 """A test is repeated only by a mark with its reason."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Whatever a section returns has `.frame`, a DataFrame with its rows."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """CentOS 7.2's shell and programs accept every script that the product can send."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

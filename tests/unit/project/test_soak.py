@@ -1,7 +1,5 @@
 """The soak's schedule, its reading of records, and its independence of the product."""
 
-from __future__ import annotations
-
 import ast
 import itertools
 import json

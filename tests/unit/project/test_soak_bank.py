@@ -1,7 +1,5 @@
 """The bank of the soak: each rule finds its violation and accepts what is explained; its schedule and its readers."""
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterable
 from dataclasses import replace

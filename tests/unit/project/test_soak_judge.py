@@ -1,7 +1,5 @@
 """The judge of the soak: each rule finds its violation, and accepts what is explained."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

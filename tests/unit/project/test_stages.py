@@ -1,7 +1,5 @@
 """`make test-all` continues where it stopped, and counts only what has passed on this commit."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

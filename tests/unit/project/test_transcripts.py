@@ -1,7 +1,5 @@
 """`make transcripts` writes output to the right place, and covers every place in the manual."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

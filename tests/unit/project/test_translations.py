@@ -1,7 +1,5 @@
 """The Chinese notebooks have the cells of the English ones, and no translation is outdated."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

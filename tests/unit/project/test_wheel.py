@@ -1,7 +1,5 @@
 """The wheel and the source distribution: installed outside the repository, they have all that `runbook init` needs."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

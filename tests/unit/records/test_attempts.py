@@ -1,7 +1,5 @@
 """Records that are continued after a failure: what their history shows, and what verification accepts."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Records claim only what was done: their scope, their statements, and what a resumed rollout keeps."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from datetime import UTC, datetime, timedelta

@@ -1,7 +1,5 @@
 """Drafts become notebooks, whatever has ended their kernel."""
 
-from __future__ import annotations
-
 import json
 
 import nbformat

@@ -1,7 +1,5 @@
 """Statements and signatures of records: their content, who can verify them, and that every modification is found."""
 
-from __future__ import annotations
-
 import json
 import os
 import random

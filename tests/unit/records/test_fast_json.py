@@ -1,7 +1,5 @@
 """The fast JSON of records gives the results of the module `json`, also where msgspec alone would not."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

@@ -1,7 +1,5 @@
 """`runbook record list --changed`: what has changed on a host, by whom, approved by whom, from which parameters."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 from datetime import UTC, datetime

@@ -1,7 +1,5 @@
 """The journal: chained lines, several writers, power losses, and modifications that are found."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -1,7 +1,5 @@
 """An entry of an earlier format is read in today's form."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from dataclasses import astuple
 

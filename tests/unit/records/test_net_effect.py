@@ -1,7 +1,5 @@
 """A record of several runs states what is different in the end, with the reason of each change."""
 
-from __future__ import annotations
-
 from itertools import count, pairwise
 from pathlib import Path
 

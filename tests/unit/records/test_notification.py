@@ -1,7 +1,5 @@
 """The command that is run when a record closes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

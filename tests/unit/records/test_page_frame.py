@@ -1,7 +1,5 @@
 """The frame that all HTML files share."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The count of a plan: each change once, and apart from those that only the apply can know."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Reading records: list, show, compare, query, export and prune them."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

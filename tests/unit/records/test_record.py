@@ -1,7 +1,5 @@
 """Records: what they contain, how they are closed, and how they are listed."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

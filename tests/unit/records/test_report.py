@@ -1,7 +1,5 @@
 """The report of a record: its content, and that values of a record cannot become markup."""
 
-from __future__ import annotations
-
 from html.parser import HTMLParser
 from pathlib import Path
 

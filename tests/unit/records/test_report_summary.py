@@ -1,7 +1,5 @@
 """The summary with which a report opens: the lines of the briefing, their links, and no paths of the machine."""
 
-from __future__ import annotations
-
 import html
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Verification: any modification is found, and whatever is in the place of a record has a verdict."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -1,7 +1,5 @@
 """Each kind of damage to a record is reported once, with its file and what has happened to it."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Reading a record in JupyterLab does not modify it; editing does. The saved notebooks are from a real JupyterLab."""
 
-from __future__ import annotations
-
 import copy
 import io
 import json

@@ -1,7 +1,5 @@
 """The webhook script of the guide sends no control characters that a host has printed."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

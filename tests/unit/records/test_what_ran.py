@@ -1,7 +1,5 @@
 """The record has the script and the output of each change, and no secret. The hosts are real shells."""
 
-from __future__ import annotations
-
 import base64
 import binascii
 import json

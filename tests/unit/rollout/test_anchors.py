@@ -1,7 +1,5 @@
 """Anchors: what is kept in ZooKeeper and in system logs, and which differences are reported."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Gates of a rollout: `--approve`, a reviewed plan, and the question on a terminal."""
 
-from __future__ import annotations
-
 import json
 import os
 import pty

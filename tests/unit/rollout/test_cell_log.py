@@ -1,7 +1,5 @@
 """What a kept notebook has of a cell's output, if there is too much."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook.run.kernels import cell_log

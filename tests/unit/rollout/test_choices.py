@@ -1,7 +1,5 @@
 """What a plan resolved reaches the kernels of its apply, and of later attempts."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The lock on the hosts, over SSH to loopback servers. Each `ClusterLock` stands for a run on another machine."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """`approve_all`, its former name `yes`, `reason` and papermill's paths reach the chapter through each entry."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

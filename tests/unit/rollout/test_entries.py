@@ -1,7 +1,5 @@
 """The same notebook gives the same outcome, and leaves the same host, through every entry."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

@@ -1,7 +1,5 @@
 """Kernels that a rollout forks from a server: isolation, deaths, and ordinary kernels where fork is not possible."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

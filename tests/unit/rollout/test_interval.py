@@ -1,7 +1,5 @@
 """`--from` and `--to` in the order of execution, for the notebooks of the runbook and for edited ones."""
 
-from __future__ import annotations
-
 import itertools
 from pathlib import Path
 

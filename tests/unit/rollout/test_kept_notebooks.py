@@ -1,7 +1,5 @@
 """The notebooks that kernels keep, and the cells that refuse outdated input, with real kernels."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

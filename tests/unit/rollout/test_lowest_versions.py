@@ -1,7 +1,5 @@
 """The entries work with the lowest version that pyproject.toml allows of each direct dependency."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """The copy of a saved notebook, which programs of earlier releases may ask for, and the masking of notebooks."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

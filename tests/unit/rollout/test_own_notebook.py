@@ -1,7 +1,5 @@
 """A notebook without a class, and reviewed plans that pass between papermill, JupyterLab and the terminal."""
 
-from __future__ import annotations
-
 import json
 import os
 

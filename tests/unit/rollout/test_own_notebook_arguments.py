@@ -1,7 +1,5 @@
 """What `Runbook` and the parameter `plan` refuse before a host is read."""
 
-from __future__ import annotations
-
 import json
 
 import pytest

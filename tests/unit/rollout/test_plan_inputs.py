@@ -1,7 +1,5 @@
 """What a reviewed plan is bound to, and which plan `--plan last` accepts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import nullcontext
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The request of a rollout: its defaults, and the options that a record keeps of it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Rollouts by the command: outcomes, exit statuses, and what they leave."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The engine on its own, and chapters under papermill."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The lock of a cluster: lock files, and ensembles that do not answer (tests/lab has one that does)."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """Which notebooks a rollout runs, and with which parameters."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

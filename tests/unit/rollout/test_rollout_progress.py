@@ -1,7 +1,5 @@
 """The display of a rollout, and the channel from its kernels."""
 
-from __future__ import annotations
-
 import io
 import tempfile
 import threading

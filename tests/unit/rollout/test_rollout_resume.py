@@ -1,7 +1,5 @@
 """Rollouts that fail or are killed, and are then resumed by the command."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

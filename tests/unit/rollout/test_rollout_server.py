@@ -1,7 +1,5 @@
 """What the fork server of a run preloads."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook.run.kernels import fork_server

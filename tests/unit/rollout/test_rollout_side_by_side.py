@@ -3,8 +3,6 @@
 The chapters wait for entries of the journal, so each test has one possible order of the events that it asserts.
 """
 
-from __future__ import annotations
-
 import io
 import signal
 import subprocess

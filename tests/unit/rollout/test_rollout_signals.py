@@ -1,7 +1,5 @@
 """Rollouts in processes of their own, which are interrupted or killed."""
 
-from __future__ import annotations
-
 import signal
 import subprocess
 import sys

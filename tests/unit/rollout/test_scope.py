@@ -1,7 +1,5 @@
 """The range, the hosts and the limits of a rollout."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

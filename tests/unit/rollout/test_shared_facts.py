@@ -1,7 +1,5 @@
 """The chapters of a rollout share their facts, and an apply acts only on fresh ones."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterator

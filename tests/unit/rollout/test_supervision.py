@@ -1,7 +1,5 @@
 """The lock is checked before each change: by a chapter that holds it, or by the rollout of its kernel."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from unittest.mock import Mock
 

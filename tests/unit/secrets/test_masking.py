@@ -1,7 +1,5 @@
 """`mask` and `mask_data`: known values, then structure, then names."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Iterator

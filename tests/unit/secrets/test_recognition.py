@@ -1,7 +1,5 @@
 """Parameters, adopt, masking and export agree on what a secret is."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

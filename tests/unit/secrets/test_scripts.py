@@ -1,7 +1,5 @@
 """`mask_script` keeps every command and no password; `mask` and the export know the same programs."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """References to secrets, and the redactor that keeps their values out of every output."""
 
-from __future__ import annotations
-
 import base64
 import copy
 import html

@@ -1,7 +1,5 @@
 """A restart of Docker keeps what the process has, or is refused before the stop."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Plain steps for Docker and Marathon get the gates and preconditions of their chapters."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

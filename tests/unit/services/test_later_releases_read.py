@@ -3,8 +3,6 @@
 Sources: `support/packaging` and the messages of Mesos 1.11.0; `Events.scala` and `Main.scala` of Marathon 1.8.222.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import nullcontext
 

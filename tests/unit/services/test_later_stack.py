@@ -1,7 +1,5 @@
 """Faults that Mesos 1.11.0 and Marathon 1.8.222 revealed, tested on their answers."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

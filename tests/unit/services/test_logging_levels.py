@@ -1,7 +1,5 @@
 """Checks and guards that read INFO lines, with daemons that do not log them."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from unittest.mock import Mock

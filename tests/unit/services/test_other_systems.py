@@ -1,7 +1,5 @@
 """Hosts with dpkg or without systemd, and daemons that no package brought."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

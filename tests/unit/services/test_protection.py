@@ -1,7 +1,5 @@
 """Clusters that are protected: clients, the steps that keep the protection, adopt, and the report of open services."""
 
-from __future__ import annotations
-
 import base64
 import json
 import ssl

@@ -1,7 +1,5 @@
 """A host with `read_only` gets no steps, and changes that need it are refused."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

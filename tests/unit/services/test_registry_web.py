@@ -1,7 +1,5 @@
 """Chapter 8 without hosts: what a web UI lists, its variables, and which cause follows from which reports."""
 
-from __future__ import annotations
-
 import base64
 import threading
 from collections.abc import Iterator

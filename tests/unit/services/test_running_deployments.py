@@ -1,7 +1,5 @@
 """No restart of a member of ZooKeeper, a master or Marathon begins while a deployment runs."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

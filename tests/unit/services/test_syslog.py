@@ -1,7 +1,5 @@
 """The rules of rsyslog (2.2.7), the rotation of the logs, and earlier rules that discard lines."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

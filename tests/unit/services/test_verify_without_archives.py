@@ -1,7 +1,5 @@
 """`verify` needs no archive: it verifies what it can, and records the rest as not evaluated."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The table of versions, the hops between them, the order of an upgrade, and what preflight reports."""
 
-from __future__ import annotations
-
 import os
 import tarfile
 from collections.abc import Callable

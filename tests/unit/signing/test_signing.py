@@ -1,7 +1,5 @@
 """Signatures: keys in files and in ssh-agent, envelopes, allowed signers, and timestamps."""
 
-from __future__ import annotations
-
 import json
 import os
 import socket

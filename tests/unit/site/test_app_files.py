@@ -1,7 +1,5 @@
 """How apps get into a site: `apps:` and `app_files:`, their validation, and their order."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """No comma cuts a value silently, and only a written null removes something."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The parameters in a record of an earlier release equal those of the same file today."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A value that only looks like a secret refuses no file. It is masked, and a warning names its place."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

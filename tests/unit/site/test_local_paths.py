@@ -1,7 +1,5 @@
 """What only looks like a path on this machine is refused, in files, options and arguments of operations."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A host's own values of parameters."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A path on a host may contain blanks: every script, file and reader keeps it whole."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

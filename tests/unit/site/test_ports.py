@@ -1,7 +1,5 @@
 """Port ranges as sets, and as Mesos writes them. How parameter files write them is in test_site.py."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -1,7 +1,5 @@
 """Parameter files: the values that follow from them, and the problems of refused ones."""
 
-from __future__ import annotations
-
 import copy
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """Invalid input: one message with place and hint, before any host is contacted, and never a traceback."""
 
-from __future__ import annotations
-
 import contextlib
 import copy
 import json

@@ -1,7 +1,5 @@
 """All secrets that cannot be resolved are reported at once, before any host is contacted."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Slips in a parameter file that would load as something else, and a name that only looks like one."""
 
-from __future__ import annotations
-
 import functools
 import json
 from importlib.resources import files

@@ -1,7 +1,5 @@
 """`ssh.config`: what is read from OpenSSH's configuration, compared with `ssh -G`."""
 
-from __future__ import annotations
-
 import getpass
 import json
 import subprocess

@@ -1,7 +1,5 @@
 """The parameter files of every release load: its example, and what its `adopt` wrote."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """`--before`, `--since`, `--keep` and `-p around` read a time alike."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime

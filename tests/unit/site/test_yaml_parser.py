@@ -1,7 +1,5 @@
 """YAML has the meaning of version 1.2. What libyaml would read differently is refused, with its line and cause."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Steps for APIs: the same life as steps on hosts, with one recorded result."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 import pytest

@@ -3,8 +3,6 @@
 The names and values of entries are a file format, because users have them in their parameter files.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The script that starts the former container again, with a double of `docker`."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

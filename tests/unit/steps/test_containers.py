@@ -1,7 +1,5 @@
 """Images and containers as steps: planned from recorded answers of Docker, their scripts run with a double of it."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

@@ -1,7 +1,5 @@
 """Which daemon a unit or package is, and why yum does not find a package."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The daemons of a host, as opposed to those in its containers."""
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import uuid

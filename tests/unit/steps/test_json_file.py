@@ -1,7 +1,5 @@
 """Members of a JSON file: the given ones change, all others keep their values and their order."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """SELinux labels of directories for containers, with doubles of the tools of an SELinux host."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

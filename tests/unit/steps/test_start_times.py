@@ -1,7 +1,5 @@
 """An edit just before the start of a daemon needs no restart, and one just after it does."""
 
-from __future__ import annotations
-
 import shutil
 import subprocess
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Files, lines and directories: the scripts of their steps, run by this machine's shells."""
 
-from __future__ import annotations
-
 import itertools
 import os
 import re

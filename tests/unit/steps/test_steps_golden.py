@@ -3,8 +3,6 @@
 After an intended change of a script, run `python -m tests.unit.steps.test_steps_golden` and read the diff.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from functools import cache

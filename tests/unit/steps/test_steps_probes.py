@@ -1,7 +1,5 @@
 """What steps find in a directory, read by this machine's shells (golden/probes.yml)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Commands and daemons with start scripts of their own, run by this machine's shells."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """`Sysctl` and `Cron`. Their scripts run on a directory that stands for the host's root, never on this kernel."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path

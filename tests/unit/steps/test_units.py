@@ -1,7 +1,5 @@
 """The effective unit of a service compared with the packaged one, and the permissions of a daemon's files."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The package that was planned is the one that yum installs. The double replays tests/payloads/yum-3.4.3."""
 
-from __future__ import annotations
-
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The formats of the store: compression, several in one directory, and reading without the runbook."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

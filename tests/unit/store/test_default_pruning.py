@@ -1,7 +1,5 @@
 """What `prune` keeps and frees by default: after accidents, ordinary deletions and kills, and on a full disk."""
 
-from __future__ import annotations
-
 import errno
 import json
 import os

@@ -1,7 +1,5 @@
 """Archives in pieces. The limits are scaled down, so that a few MB have many pieces and stretches."""
 
-from __future__ import annotations
-
 import hashlib
 import io
 import random

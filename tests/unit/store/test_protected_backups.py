@@ -1,7 +1,5 @@
 """What `backup prune` keeps, names and asks."""
 
-from __future__ import annotations
-
 import random
 import weakref
 from datetime import UTC, datetime

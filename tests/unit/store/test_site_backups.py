@@ -1,7 +1,5 @@
 """The section `backups` of a site in the commands, and the rules of `prune` beyond those of restic."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The store of backups: what appears, what is reused, what is found damaged, and what is never removed."""
 
-from __future__ import annotations
-
 import errno
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Which falls are losses, how long they are reported, and what `prune` keeps for them."""
 
-from __future__ import annotations
-
 import random
 import shlex
 import shutil

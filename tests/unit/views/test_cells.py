@@ -1,7 +1,5 @@
 """A table shows the texts of its cells, and its frame has their values."""
 
-from __future__ import annotations
-
 import copy
 import io
 import subprocess

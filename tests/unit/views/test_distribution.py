@@ -1,7 +1,5 @@
 """The picture of where the instances of an app run."""
 
-from __future__ import annotations
-
 import xml.etree.ElementTree as ET
 from collections.abc import Iterable
 

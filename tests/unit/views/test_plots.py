@@ -1,7 +1,5 @@
 """The charts of the board: the geometry follows the values."""
 
-from __future__ import annotations
-
 import xml.etree.ElementTree as ET
 
 import pytest

@@ -1,7 +1,5 @@
 """Tables in notebooks and terminals."""
 
-from __future__ import annotations
-
 import io
 import re
 

@@ -1,7 +1,5 @@
 """The topology is well-formed and complete, stays within its frame, and depends on the parameters alone."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from xml.etree import ElementTree

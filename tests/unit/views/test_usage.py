@@ -1,7 +1,5 @@
 """The picture of used and free resources of slaves."""
 
-from __future__ import annotations
-
 import xml.etree.ElementTree as ET
 
 import pandas as pd

@@ -1,7 +1,5 @@
 """`runbook init`: a new working directory, and its upgrade."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

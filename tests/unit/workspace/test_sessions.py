@@ -3,8 +3,6 @@
 `pytest -m slow -k '[SEED]'` repeats a failure.
 """
 
-from __future__ import annotations
-
 import pytest
 
 from tests.support.running.entries import shop_in

@@ -1,7 +1,5 @@
 """`runbook init --timers`, and the notifications of what its units run."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

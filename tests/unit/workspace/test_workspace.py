@@ -1,7 +1,5 @@
 """The workspace of `runbook open`: working copies, the state of the chapters, and their order."""
 
-from __future__ import annotations
-
 import signal
 from pathlib import Path
 from typing import Any

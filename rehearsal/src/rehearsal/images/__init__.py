@@ -11,8 +11,6 @@ name, if there is one. The build arguments are:
 An archive is built again only when its content changes.
 """
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

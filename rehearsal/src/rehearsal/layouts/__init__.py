@@ -3,8 +3,6 @@
 No code of runbook takes part. `NAME.sh` configures the daemons of a layout, and `common.sh` has the stages.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 

@@ -1,7 +1,5 @@
 """Set a layout up on the nodes of a lab, with apps, rows in MySQL and images in the registry."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from pathlib import Path

@@ -10,8 +10,6 @@ container of the node image, and rebuilt only when their content or the image ch
   install Debian's binaries in the places that they have on CentOS.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

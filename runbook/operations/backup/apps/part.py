@@ -3,8 +3,6 @@
 Definitions contain secrets that the parameters do not know. So results and gates name fields, and show no values.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy

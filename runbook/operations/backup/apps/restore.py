@@ -1,7 +1,5 @@
 """Plan the restore of one app: its changes, the gates that it needs, and any obstacle."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 

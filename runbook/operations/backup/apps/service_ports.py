@@ -3,8 +3,6 @@
 Marathon 1.1.1 refuses a port mapping with such a port, and silently shares one on the host's network.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from copy import deepcopy
 from itertools import count

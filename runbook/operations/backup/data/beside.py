@@ -1,7 +1,5 @@
 """Restore data directories beside the live ones: to a new path on their hosts, while the apps run."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 

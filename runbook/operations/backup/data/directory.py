@@ -6,8 +6,6 @@ directories has the file `PATH.runbook-switching` beside it. A mount point canno
 Sources: tar(1) and sparse.c of GNU; tar.spec of Red Hat, which adds `--xattrs` to tar 1.26.
 """
 
-from __future__ import annotations
-
 from collections.abc import Generator
 from contextlib import closing
 from dataclasses import dataclass, replace

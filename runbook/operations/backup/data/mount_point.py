@@ -13,8 +13,6 @@ A rerun with the same archive continues at 3 or 4, and needs no further space. W
 An empty `lost+found` stays in place: mklost+found(8) has reserved blocks for it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from datetime import datetime
 

@@ -4,8 +4,6 @@ Files are copied one after another, so the copy of a running app may match no mo
 containers see them. Holes, ACLs and extended attributes are kept; hard links become copies.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime

@@ -5,8 +5,6 @@ Only what is known to be the host's or a service's own is no data. Any other pat
 Sources: hier(7); the root directories of Docker 1.11 to 20.10; src/slave/paths.hpp of Mesos.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from fnmatch import fnmatchcase

@@ -1,7 +1,5 @@
 """Save the data that a survey has found. If a directory or a host fails, the others are still saved."""
 
-from __future__ import annotations
-
 import shutil
 import tarfile
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """A single file that an app mounts, such as a database of SQLite. Its archive has the one member `file`."""
 
-from __future__ import annotations
-
 import posixpath
 from dataclasses import dataclass
 from datetime import datetime

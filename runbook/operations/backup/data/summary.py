@@ -1,7 +1,5 @@
 """Summarize a data directory's archive for comparison, ignoring the order of files, their times, and holes."""
 
-from __future__ import annotations
-
 import hashlib
 import tarfile
 from collections.abc import Iterable, Iterator

@@ -1,7 +1,5 @@
 """Find the data of all apps: what their definitions name, and what their running containers mount."""
 
-from __future__ import annotations
-
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence

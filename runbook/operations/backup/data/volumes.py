@@ -5,8 +5,6 @@ added to the app. Sources: volume/local/local.go of Docker; `getPersistentVolume
 Marathon.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from copy import deepcopy

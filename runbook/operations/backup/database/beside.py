@@ -3,8 +3,6 @@
 The tables are loaded and checked under a name of the staging. So the new database appears with all of them, or not.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 Only that session can read their rows, and it can read no other table. A second one reads the catalog.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from copy import deepcopy
 from typing import Any

@@ -1,7 +1,5 @@
 """The part `database`: all databases of the site's MySQL except its own, and its accounts except root."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from pathlib import PurePosixPath

@@ -1,7 +1,5 @@
 """Compare a server with a backup, by the server's checksums and its catalog, and plan the restore."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import cached_property

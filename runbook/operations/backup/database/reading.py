@@ -1,7 +1,5 @@
 """Read the items of MySQL one by one, so that a damaged item does not stop the others."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, field
 

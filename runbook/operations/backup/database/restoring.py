@@ -1,7 +1,5 @@
 """Carry out a plan for MySQL: stage the saved tables, lock the current ones, switch them, and create other items."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace

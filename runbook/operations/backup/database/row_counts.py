@@ -1,7 +1,5 @@
 """Count the rows that each backup has of a table."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from runbook._util.wording import first

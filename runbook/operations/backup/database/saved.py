@@ -1,7 +1,5 @@
 """Read the part `database` of a backup: a catalog and one file per table, or in format 1 the output of mysqldump."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field

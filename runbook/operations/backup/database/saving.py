@@ -8,8 +8,6 @@ session, the backup begins again.
 Sources: 'Metadata Locking' and 'Consistent Nonlocking Reads' of MySQL 5.7.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import asdict
 from itertools import chain

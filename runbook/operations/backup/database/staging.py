@@ -1,7 +1,5 @@
 """Load saved tables into staging databases, and find every obstacle to their switch before any table is replaced."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 from dataclasses import replace

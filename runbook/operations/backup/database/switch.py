@@ -13,8 +13,6 @@ A present table is dropped, not renamed: foreign keys of other tables would foll
 renamed at all. The steps are sent as one request, so that they take little time and do not depend on this machine.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Literal

@@ -1,7 +1,5 @@
 """Compare the images of a registry with those of a backup, through its API and its files."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache, partial

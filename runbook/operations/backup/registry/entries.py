@@ -1,7 +1,5 @@
 """The entries of the part `registry`: how images are written to a backup, and read from it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The part `registry`: every tag with its manifests and blobs, and the images to which apps refer by digest."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Write images of a backup to a registry: damaged files first, then blobs and manifests, and each tag last."""
 
-from __future__ import annotations
-
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence

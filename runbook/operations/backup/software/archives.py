@@ -3,8 +3,6 @@
 Sources: tar(1) of 1.26; `docker save` of 1.11.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import closing
 from functools import partial

@@ -1,7 +1,5 @@
 """Check whether a backup has all the software needed to rebuild the hosts."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator
 
 from runbook.engine.hosts import Hosts

@@ -1,7 +1,5 @@
 """Add software files to a backup. A file that an earlier backup has is reused instead of transferred."""
 
-from __future__ import annotations
-
 import tarfile
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing

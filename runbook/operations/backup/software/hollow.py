@@ -1,7 +1,5 @@
 """Find the rebuilt packages that lack their files. Up to 0.6.0, a backup did not count the files that arrived."""
 
-from __future__ import annotations
-
 import stat
 from collections.abc import Iterable
 

@@ -3,8 +3,6 @@
 Sources: dpkg-query(1); Debian's package `libzookeeper-java`, which has its jars in /usr/share/java.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass
 

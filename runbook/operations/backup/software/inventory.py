@@ -3,8 +3,6 @@
 Sources: rpm(8) of 4.11; `docker inspect` of 1.11.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace

@@ -3,8 +3,6 @@
 Sources: rpm(8) of 4.11; yum(8) of 3.4.3 ('--downloadonly'); tar(1) of 1.26.
 """
 
-from __future__ import annotations
-
 import os
 import tarfile
 import tempfile

@@ -5,8 +5,6 @@ Docker 1.11 appends an error that occurs after the first byte to the archive, an
 Sources: moby 1.11.1, `getImagesGet`; 'Image Tarball Specification' of Docker 1.10; those of `rpm_header`.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import io

@@ -1,7 +1,5 @@
 """The part of a backup with packages, ZooKeeper and images. A rollout installs it: see `runbook.site.software`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
 from functools import partial
 from typing import Any

@@ -7,8 +7,6 @@ need. Only the payload is new. `rpmrebuild` and `rpmbuild` would have to be inst
 Sources: those of `rpm_header`; rpm 4.11.3, lib/cpio.c and lib/rpmfi.h.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import json

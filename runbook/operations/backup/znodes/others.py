@@ -3,8 +3,6 @@
 Such a tree may change all the time, as Kafka's offsets do. So it is read once, and its copy may match no moment.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

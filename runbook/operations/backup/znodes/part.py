@@ -6,8 +6,6 @@
 - A new leader resumes the stored deployments, so none may run during a backup (`MarathonSchedulerActor.scala`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace

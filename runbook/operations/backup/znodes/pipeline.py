@@ -7,8 +7,6 @@ Source: zookeeper.jute. A message follows its length. A request begins with its 
 number, a transaction id and an error code. A session's requests are carried out and answered in their order.
 """
 
-from __future__ import annotations
-
 import struct
 import time
 from collections.abc import Iterator, Sequence

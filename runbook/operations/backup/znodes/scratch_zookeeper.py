@@ -4,8 +4,6 @@ It is a standalone server that listens on the loopback address of its host, at a
 to it, and no daemon is configured for it. This machine reaches it through SSH.
 """
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterator
 from contextlib import closing, contextmanager

@@ -1,7 +1,5 @@
 """Summarize Marathon's znodes: the framework id, any workload, and the marker of an unfinished restore."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Iterator

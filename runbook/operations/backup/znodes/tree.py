@@ -6,8 +6,6 @@ names that are still to be read. The order depends on the persistent znodes alon
 Source: the meaning of the fields of `Stat`, in ZooKeeper's programmer's guide.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import json

@@ -1,7 +1,5 @@
 """One cause of a failure, with all that a record has about it."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 from runbook.engine.typed_events import (

@@ -1,7 +1,5 @@
 """Keep one failure for each cause, however many hosts and sections it has failed."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace

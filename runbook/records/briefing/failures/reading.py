@@ -1,7 +1,5 @@
 """Find the failures in a record: one for each occurrence."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace

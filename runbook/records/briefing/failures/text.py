@@ -1,7 +1,5 @@
 """Format the failures of a record as lines of the briefing."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """The addresses by which the daemons find ZooKeeper and each other."""
 
-from __future__ import annotations
-
 import socket
 import time
 from collections.abc import Iterable, Iterator

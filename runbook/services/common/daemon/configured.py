@@ -1,7 +1,5 @@
 """The precondition of every start of a daemon: its settings are on the host."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from runbook.engine.checks import CheckOutcome

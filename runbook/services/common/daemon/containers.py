@@ -3,8 +3,6 @@
 Sources: Docker's 'Start containers automatically'; the official image of ZooKeeper; mesosphere/docker-containers.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Iterable, Iterator

@@ -18,8 +18,6 @@ Marathon's `--help` of 1.1.1, its `*Conf.scala` and docs/command-line-flags.md; 
 Administrator's Guide (3.4 to 3.8); dockerd's reference.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace

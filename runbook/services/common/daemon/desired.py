@@ -10,8 +10,6 @@ Settings are mappings by name, in which None means "must not be set". `declarabl
 parameters. Nothing in this module changes a host.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The directories that a daemon really uses, which may differ from host to host."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 

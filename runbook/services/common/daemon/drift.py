@@ -1,7 +1,5 @@
 """Drift around a packaged daemon: foreign flags, processes outside its unit, and the permissions of its files."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Evidence that a daemon has never run, for `Hosts.rolling`. Being down is not enough: a power cut does that too."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from runbook.engine.hosts import Hosts

@@ -1,7 +1,5 @@
 """Detection of flags that keep a daemon from starting: unknown flags, and flags that are set twice."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@
 `ForeignUnit` stands in for one of them on a host whose unit does not run that script.
 """
 
-from __future__ import annotations
-
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping, Sequence

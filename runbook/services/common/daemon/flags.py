@@ -9,8 +9,6 @@ file contains any more. Begin with `Flags.read`. Nothing in this module changes 
 - A *computed* value, such as `IP=$(hostname -i)`, is not known without running a program.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace

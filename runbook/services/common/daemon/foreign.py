@@ -1,7 +1,5 @@
 """The flags and variables of a master, a slave or Marathon that neither a parameter nor the package sets."""
 
-from __future__ import annotations
-
 import re
 
 from runbook.services.common.daemon.flag_source import SETTING_VARIABLES, ConfiguredFlag, FlagSource

@@ -1,7 +1,5 @@
 """Secret values of flags and variables become hashes, so that they can be compared but never shown."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 

@@ -5,8 +5,6 @@ The next start is read from the files on the disk, because every start by the ru
 Source: systemd.unit(5) (search path, drop-ins).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The version of a file that a running daemon has read, for daemons that do not report their settings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 

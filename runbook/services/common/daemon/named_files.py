@@ -1,7 +1,5 @@
 """Read a unit and, recursively, the files that it names: wrappers, files of variables, and `file://` values."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field

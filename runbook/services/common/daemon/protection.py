@@ -5,8 +5,6 @@ The parameters describe this protection; the runbook does not turn it on. Its st
 Sources: Marathon's 'SSL and Basic Access Authentication'; Mesos' 'Authentication' and 'SSL'; `src/zookeeper/url.hpp`.
 """
 
-from __future__ import annotations
-
 import base64
 import re
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """Refuse the settings of a master, a slave or Marathon before any host of its role is changed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from difflib import get_close_matches

@@ -9,8 +9,6 @@ flag is *foreign* if neither the parameters nor the package set it. `allowed` ho
 declare or accept, which do not count as foreign. No function here contacts a host or changes its arguments.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -8,8 +8,6 @@ that its next start would read. They do not contact the host, and change nothing
 - `allowed` holds the names that the parameters declare or accept. These do not count as foreign.
 """
 
-from __future__ import annotations
-
 import re
 
 from runbook.services.common.daemon.flag_source import ZK_FILE, ConfiguredFlag

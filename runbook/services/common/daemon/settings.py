@@ -9,8 +9,6 @@ A *setting* is a flag, a variable of the environment, or a key in a configuratio
 `SettingStates` holds all three, for any daemon. Nothing in this module reads or changes a host.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Container, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """Compare flags that contain host names by the machines that they mean, not by their spelling."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from runbook.services.common.daemon import addresses

@@ -6,8 +6,6 @@ running the script would show, such as the output of a program or the outcome of
 Source: POSIX, 'Shell Command Language'.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -9,8 +9,6 @@ paths that earlier steps of this run will change. A *gate* is an approval that a
 *foreign* if neither the parameters nor a package account for it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Self

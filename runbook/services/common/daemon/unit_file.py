@@ -3,8 +3,6 @@
 Sources: systemd.unit(5); systemd.exec(5); systemd.service(5); conf-parser.c and `split` in util.c of systemd 219.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterable, Iterator, Mapping

@@ -25,8 +25,6 @@ functions only return edits and steps; none changes a host. A value of None mean
 Sources: stout's `flags.hpp` (the command line overrides the environment; a flag that it has twice is fatal).
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence

@@ -3,8 +3,6 @@
 Source: Mesos' `src/zookeeper/url.hpp`.
 """
 
-from __future__ import annotations
-
 import re
 from dataclasses import dataclass, field
 

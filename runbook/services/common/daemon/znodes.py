@@ -13,8 +13,6 @@ of ZooKeeper, so that members may join and leave.
 Sources: Mesos, `src/master/main.cpp`; Marathon's bin/marathon-framework, and its `ZookeeperConf.scala`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 

@@ -13,8 +13,6 @@ An `Endpoint` is the base URL of one service on one host. In addition to what th
 It never retries; checks do, up to their own deadline (`runbook.engine.checks`).
 """
 
-from __future__ import annotations
-
 import gc
 import html
 import http.client

@@ -3,8 +3,6 @@
 Only the socket differs. The header `Host`, the name for TLS and the check of the certificate follow the URL.
 """
 
-from __future__ import annotations
-
 import socket
 import time
 from typing import Any

@@ -3,8 +3,6 @@
 Sources: systemd.exec(5) (exit statuses); org.freedesktop.systemd1(5) (the properties of a service).
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """Whether a restart of Docker has killed a container. Its exit status is then 137, as after a lack of memory."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime
 

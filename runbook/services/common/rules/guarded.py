@@ -1,7 +1,5 @@
 """Run the guard of a chapter's step before a finding offers a start of the daemon, or an apply of that chapter."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable
 from concurrent.futures import Future

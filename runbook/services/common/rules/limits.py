@@ -3,8 +3,6 @@
 Sources: proc(5); the kernel's documentation of cgroups v1 (freezer) and v2; systemd.resource-control(5).
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

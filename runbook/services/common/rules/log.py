@@ -3,8 +3,6 @@
 LOG = log_rule(SlaveOnHost, CAUSES, works=lambda slave: slave.host.name in registered(slave.cluster))
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The causes that the log of any daemon can reveal: limits of the host, permissions, and Java."""
 
-from __future__ import annotations
-
 import re
 
 from runbook.cluster.causes import Kind, KnownCause

@@ -3,8 +3,6 @@
 Only a connection that fails is evidence. The rules of both hosts then tell why it fails.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

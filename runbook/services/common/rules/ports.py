@@ -1,7 +1,5 @@
 """Whether a daemon listens where the parameters expect it."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The rules that every daemon gets. Each service adds the `log_rule` of its daemon."""
 
-from __future__ import annotations
-
 from runbook.cluster.causes.rule import ChapterGuard, Rule
 from runbook.services.common.rules import limits, network, ports, starting
 from runbook.services.common.rules.daemon import DockerOnHost, HostDaemon

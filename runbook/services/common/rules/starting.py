@@ -1,7 +1,5 @@
 """Why a daemon is down although it did not fail by itself, and whether it would be back after a reboot."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator

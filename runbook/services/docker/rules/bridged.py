@@ -4,8 +4,6 @@ A container has another way to a published port than its host has. Sources: dock
 `--userland-proxy`; provoked on the lab.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule

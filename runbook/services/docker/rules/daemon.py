@@ -1,7 +1,5 @@
 """Whether Docker's daemon answers, and why it does not start. A stopped or suspended one is a cause of any daemon."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import replace

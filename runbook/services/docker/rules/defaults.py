@@ -3,8 +3,6 @@
 Source: dockerd's reference, 'Configure the default logging driver'; seen with 20.10.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime

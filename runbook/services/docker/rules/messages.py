@@ -1,7 +1,5 @@
 """The messages with which Docker ends, refuses to start a container, or a container ends before its program runs."""
 
-from __future__ import annotations
-
 import re
 
 from runbook.cluster.causes import KnownCause

@@ -3,8 +3,6 @@
 Source: Docker 1.11.2, 'Customize the docker0 bridge'; netdevice(7) for the flags of an interface.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address

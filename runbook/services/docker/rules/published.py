@@ -1,7 +1,5 @@
 """Find what keeps a running container from serving a published port. The rules of several services use this."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import replace
 from itertools import pairwise

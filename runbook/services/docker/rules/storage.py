@@ -4,8 +4,6 @@ Sources: Docker 1.11.2, 'Docker and the Device Mapper storage driver'; `poolHasF
 daemon/graphdriver/devmapper/deviceset.go.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

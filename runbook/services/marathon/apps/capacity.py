@@ -6,8 +6,6 @@ reports that a task waits, not why.
 Sources: 'Ports' of Marathon's documentation; `ResourceMatcher.scala` of 1.1.1 to 1.8.222; `InfoResource.scala`.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

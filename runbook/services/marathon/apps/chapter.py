@@ -1,7 +1,5 @@
 """What chapters 4 to 7 have in common: each ends with the operator's apps that can start after it."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import ClassVar

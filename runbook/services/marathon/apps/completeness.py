@@ -1,7 +1,5 @@
 """Whether the tasks of an app are what its definition asks for."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 
 from runbook._util.concurrency import poll

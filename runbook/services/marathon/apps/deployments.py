@@ -11,8 +11,6 @@ Marathon never lets a deployment fail, but keeps trying until the deployment is 
 deadline, after which it explains what prevents the deployment from ending.
 """
 
-from __future__ import annotations
-
 from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace

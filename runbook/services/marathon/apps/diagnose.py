@@ -6,8 +6,6 @@
 The subject of these findings is the hostname of a slave, or empty.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace

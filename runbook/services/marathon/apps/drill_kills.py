@@ -1,7 +1,5 @@
 """Recognize tasks that a drill or a restart of Docker ended, by state files on their host. Mesos calls them failed."""
 
-from __future__ import annotations
-
 import re
 
 from runbook.hosts.facts import Found, HostFacts

@@ -1,7 +1,5 @@
 """Read the slaves of a site as a `ClusterCapacity`, and tabulate where a task fits."""
 
-from __future__ import annotations
-
 from runbook.cluster.cluster import Cluster
 from runbook.errors import ServiceError
 from runbook.services.marathon.apps.capacity import ClusterCapacity

@@ -3,8 +3,6 @@
 An app would write into such data, and the restore that finishes the job would discard that.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from functools import partial
 

@@ -4,8 +4,6 @@ Docker gives each container a new, empty volume for a `VOLUME` of its image, and
 So whatever ends such a task loses that data. Sources: the Dockerfile reference; `Docker::rm` in Mesos' docker.cpp.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from fnmatch import fnmatchcase
 

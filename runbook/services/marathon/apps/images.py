@@ -4,8 +4,6 @@ A deployed app names a tag. If another image gets that tag, the app's next task 
 deployment that could be refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import replace
 from functools import partial

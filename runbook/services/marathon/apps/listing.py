@@ -1,7 +1,5 @@
 """All apps of Marathon from one request, for comparing many apps at once."""
 
-from __future__ import annotations
-
 from functools import cached_property
 
 from runbook.errors import ServiceError

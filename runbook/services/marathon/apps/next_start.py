@@ -4,8 +4,6 @@ Mesos pulls an image if the app has `forcePullImage`, or if the host lacks it (`
 So an app whose image has left the registry works until a task ends. Only the site's own registry is asked.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 

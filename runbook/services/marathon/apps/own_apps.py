@@ -4,8 +4,6 @@ One listing shows which apps differ. Only those are read again, just before they
 of its own, so that its gate, its result and its failure concern that app alone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The question to Mesos and Marathon about room for tasks."""
 
-from __future__ import annotations
-
 from runbook.cluster.cluster import Cluster, question
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.questions import answering_client

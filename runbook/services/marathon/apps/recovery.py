@@ -13,8 +13,6 @@ Sources: Marathon's 'Task Environment Variables' (MESOS_TASK_ID) and task ids; p
 (tests/payloads).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 

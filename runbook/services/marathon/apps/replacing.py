@@ -4,8 +4,6 @@ Marathon does not store who started a deployment. So a step records those that i
 someone else's.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace

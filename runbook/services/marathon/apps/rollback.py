@@ -1,7 +1,5 @@
 """What the rollback of a deployment does to its apps, and how to offer it."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Mapping
 from typing import Any

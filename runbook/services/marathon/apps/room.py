@@ -3,8 +3,6 @@
 Sources: Marathon's 'Application Deployments' (`minimumHealthCapacity`); `TaskReplaceActor.scala` of 1.1.1 and 1.8.222.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass

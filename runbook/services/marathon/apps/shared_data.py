@@ -7,8 +7,6 @@ What an agent mounts to watch the host (`is_host_access`) does not count as data
 Sources: Marathon's documentation, 'Constraints' and 'Pods'.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property

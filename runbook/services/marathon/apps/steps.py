@@ -4,8 +4,6 @@ Nothing about a secret is stored in Marathon, not even a hash. So a task counts 
 on its host was written.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field

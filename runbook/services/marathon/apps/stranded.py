@@ -7,8 +7,6 @@ replaced.
 Source: recorded from Mesos 0.28.0 ("Dropping reconciliation of task … because there are transitional slaves").
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from datetime import UTC, datetime
 

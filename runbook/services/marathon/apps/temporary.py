@@ -4,8 +4,6 @@ Such an app belongs to the checks that use it: creating and removing it is not a
 its label identify one that a killed run left behind.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace

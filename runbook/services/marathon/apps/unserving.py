@@ -4,8 +4,6 @@ At the start of a replacement, Marathon kills all tasks beyond the app's minimum
 chooses them without regard to their health. Sources: TaskReplaceActor.scala of 1.1.1 and 1.8.222; MARATHON-8716.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Mapping
 from typing import Any

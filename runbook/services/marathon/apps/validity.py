@@ -7,8 +7,6 @@ Sources: `Formats.scala`, `AppDefinition.scala`, `Container.scala`, `Volume.scal
 `Group.scala` of 1.1.1.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Why the next task of an app waits: for the rules, a failed deployment and the board."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The state of Marathon's framework at the leading master, for `status`, `verify` and the rules."""
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from runbook.services.mesos.model import ClusterState

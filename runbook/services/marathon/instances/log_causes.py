@@ -1,7 +1,5 @@
 """The causes that Marathon's log reveals. It includes the messages of systemd and of the start script."""
 
-from __future__ import annotations
-
 import re
 
 from runbook.cluster.causes import Kind, KnownCause

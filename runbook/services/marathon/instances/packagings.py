@@ -4,8 +4,6 @@ Sources: Marathon's bin/marathon-framework; `Main.scala`; the options in `src/ma
 1.10.26, and `--help` of 1.1.1. They are listed here because the start script does not support `--help`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ A drop-in on each of its hosts stops systemd, also after a reboot; only the rest
 also on a new host. Source: systemd.unit(5); an assertion (from 218 on), unlike a condition, fails `systemctl start`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -8,8 +8,6 @@ lacks them, an instance is known to be sound only if it leads, or still has the 
 Sources: the logs of 1.1.1 (tests/payloads/marathon-1.1.1); `offerLeadership` in its CandidateImpl.java.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 from functools import partial

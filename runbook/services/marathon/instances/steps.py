@@ -7,8 +7,6 @@ On many hosts that is the loopback address, and the framework is never registere
 Source: Marathon's 'Command Line Flags'.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Apps that lack healthy instances, and why. The subject of each finding is the id of the app."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Tasks and what runs for them on their hosts, compared in both directions."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from datetime import datetime

@@ -1,7 +1,5 @@
 """An instance of Marathon as a daemon."""
 
-from __future__ import annotations
-
 from typing import ClassVar
 
 from runbook.cluster.causes import Area, KnownCause

@@ -1,7 +1,5 @@
 """The instances of Marathon, their leader, and their framework in Mesos."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import suppress
 

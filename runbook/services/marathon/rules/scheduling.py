@@ -1,7 +1,5 @@
 """Rules for scheduling: too little spare capacity, tasks that fail repeatedly, and tasks on absent slaves."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Chapter 2: the masters of a site."""
 
-from __future__ import annotations
-
 import pandas as pd
 
 from runbook.cluster.causes import Area

@@ -1,7 +1,5 @@
 """The masters as a `Daemon`: start and restart them one at a time, the leader last."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import partial

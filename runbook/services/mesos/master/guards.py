@@ -1,7 +1,5 @@
 """The preconditions of every start, restart and stop of a master."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from functools import partial

@@ -3,8 +3,6 @@
 Source: 'Operational Guide' of Mesos' documentation (changing the master quorum).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace

@@ -3,8 +3,6 @@
 Sources: `Master::_recover` in src/master/master.cpp, and docs/weights.md, of 1.0.0.
 """
 
-from __future__ import annotations
-
 from runbook.engine.checks import CheckOutcome
 from runbook.services.common.versions import version_numbers
 from runbook.services.mesos.client import Masters

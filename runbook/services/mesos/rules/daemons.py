@@ -1,7 +1,5 @@
 """A master and a slave as daemons, with the guards of their starts."""
 
-from __future__ import annotations
-
 from runbook.cluster.causes import Area
 from runbook.cluster.cluster import reading_over
 from runbook.errors import ServiceError, StepFailed

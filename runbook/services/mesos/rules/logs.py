@@ -1,7 +1,5 @@
 """Rules that search the log of a master or a slave for the cause, if that daemon does not work."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Rules that judge the masters and their election from their own reports."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Flags of a master or a slave that keep it from taking part. Marathon's rules use the same functions."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The slaves of the parameters, compared with those of the leading master."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule

@@ -8,8 +8,6 @@ A *forecast* predicts what a slave will do with its new settings. A *reset* dele
 that it loses its tasks and gets a new id. A *gate* is an approval that the operator must give.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial

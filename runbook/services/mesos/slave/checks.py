@@ -1,7 +1,5 @@
 """The check that slaves are registered, with the cause from the log of each that is not."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from runbook.cluster.cluster import Cluster

@@ -5,8 +5,6 @@ A *forecast* predicts, from a reading of a slave's host, what its restart will d
 module.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """The effect of new settings on one slave: whether it needs a reset, and which tasks it may lose."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 

@@ -9,8 +9,6 @@ whether they need a restart, and the tasks at stake. The result is a `Forecast` 
 hosts, slaves and the leading master, and change nothing.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

@@ -5,8 +5,6 @@ The engine evaluates a *precondition* just before it makes a change, after the o
 the slave's stored registration, without which Mesos refuses other resources or attributes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial

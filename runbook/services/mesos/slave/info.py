@@ -12,8 +12,6 @@ Sources: recorded from Mesos 0.28.0 (slave-incompatible-*.log); `src/slave/slave
 `src/common/type_utils.cpp` (equality of SlaveInfo), `src/slave/containerizer/containerizer.cpp` (detected resources).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -12,8 +12,6 @@ Sources: recorded from Mesos 0.28.0 (maintenance.json); 'Operator HTTP API' of M
 `src/master/http.cpp` and `readonly_handler.cpp`.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """The check that slaves offer the ports of the parameters, and run with their flags (3.3)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 

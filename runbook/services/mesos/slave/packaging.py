@@ -11,8 +11,6 @@ Apache's package also contains the files of the first row, which nothing reads.
 Sources: Mesosphere's mesos-deb-packaging; `support/packaging` of Mesos 1.11.0.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass

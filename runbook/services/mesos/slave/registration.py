@@ -12,8 +12,6 @@ sources is available, the forecast is unknown: the slave is started, and if it r
 its log.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 

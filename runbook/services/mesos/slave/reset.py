@@ -1,7 +1,5 @@
 """The steps that end tasks: reset a slave, stop it for good, end the executors of its earlier registrations."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import ClassVar

@@ -6,8 +6,6 @@ that it remembers, and only while it runs; the files stay for `gc_delay`.
 Source: Mesos' documentation, 'Sandbox'; `src/slave/paths.cpp`.
 """
 
-from __future__ import annotations
-
 import glob
 from collections.abc import Iterable
 from dataclasses import dataclass, field

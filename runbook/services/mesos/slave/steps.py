@@ -8,8 +8,6 @@ slave's stored registration, so that it loses its tasks and gets a new id. A *ga
 must give.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

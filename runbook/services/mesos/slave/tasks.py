@@ -1,7 +1,5 @@
 """The tasks on each slave according to the leader, before and after a restart of the slave."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from runbook.services.mesos.model import ClusterState, TaskRecord

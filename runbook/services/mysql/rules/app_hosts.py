@@ -3,8 +3,6 @@
 Each test is a whole login with the app's account: a connection without one counts towards max_connect_errors.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule, host_rule

@@ -1,7 +1,5 @@
 """The messages with which the entrypoint of MySQL's image, or the server, ends."""
 
-from __future__ import annotations
-
 import re
 
 from runbook.cluster.causes import Kind, KnownCause

@@ -5,8 +5,6 @@ the host until Mesos removes the container (docker_remove_delay, 6 hours). Why a
 paused, belong to the rules for all apps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from datetime import datetime
 

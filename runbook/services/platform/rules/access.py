@@ -1,7 +1,5 @@
 """Whether a host answers at all."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from runbook.cluster.causes import Area, Basis, ExaminedCluster, KnownCause, host_rule

@@ -1,7 +1,5 @@
 """The certificates of the registry, and those by which Docker trusts registries."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """The time of a host: its clock, and its last boot."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule

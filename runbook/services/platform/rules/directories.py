@@ -1,7 +1,5 @@
 """The directories to which the daemons and containers of a host write, and how to make room in each."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass

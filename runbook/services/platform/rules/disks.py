@@ -1,7 +1,5 @@
 """The file systems that the cluster writes to: their space, their inodes, and how they are mounted."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace

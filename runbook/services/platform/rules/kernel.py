@@ -1,7 +1,5 @@
 """The kernel of a host: its memory, its tables, its settings and its log. Sources: proc(5); ip-sysctl.rst of Linux."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """The files that fill a disk, and how to empty the log of a container. Source: Docker, 'JSON File logging driver'."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping, Sequence

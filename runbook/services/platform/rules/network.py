@@ -1,7 +1,5 @@
 """The names that a host must resolve, and its routes to the others."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from ipaddress import IPv4Address
 

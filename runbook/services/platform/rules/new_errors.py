@@ -5,8 +5,6 @@ decides, so that no message needs a rule. Lines that differ only in their number
 selects the lines, so that routine ones cannot crowd out an error.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import shlex

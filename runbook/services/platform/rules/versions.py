@@ -5,8 +5,6 @@ Sources: 'Upgrading Mesos' (masters before slaves) and its notes on 1.2.1 (maste
 the new leader migrates the stored state).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 

@@ -4,8 +4,6 @@ These rules belong to Docker's area: they run on each of its hosts. They find no
 as it is before chapter 7.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Running apps whose image has left the registry."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule

@@ -3,8 +3,6 @@
 Source: 'Inspect a container' of Docker's Engine API.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

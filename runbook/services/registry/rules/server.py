@@ -3,8 +3,6 @@
 A registry that cannot write still serves pulls, so without these rules nothing shows the fault until a push fails.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

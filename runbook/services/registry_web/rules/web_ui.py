@@ -1,7 +1,5 @@
 """Whether the web UI lists the registry; if not, whether its container, its variables or the network is at fault."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """zoo.cfg and myid of a member, compared with the parameters."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """A member as the shared daemon rules see it. It often has no unit, and other ZooKeepers may run beside it."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """Rules about a member's data: its directories, who may write them, and whether its files are intact."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator, Sequence

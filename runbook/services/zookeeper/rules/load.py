@@ -4,8 +4,6 @@ Sources: ZooKeeper's Administrator's Guide of 3.4.6 (`mntr`, `stat`, maxClientCn
 d2iq-archive/marathon#3848 for the size of `group:root`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from runbook._util.wording import plural, size

@@ -1,7 +1,5 @@
 """Find the cause in the log of a member that does not serve, if the state of its host shows none."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """The causes that the log of a member reveals. Their texts may use the paths of `ZooKeeperOnHost.finding`."""
 
-from __future__ import annotations
-
 import re
 
 from runbook.cluster.causes import KnownCause

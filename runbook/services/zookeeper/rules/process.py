@@ -1,7 +1,5 @@
 """The process of a member: its pid file, the zoo.cfg that it was started with, and its Java."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator
 

@@ -1,7 +1,5 @@
 """The ensemble as a whole: its quorum, its leader, the members that do not serve, and the connections between them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """The rules of every daemon, for a member. The catalogue reads this module last, so 'start it' is the last advice."""
 
-from __future__ import annotations
-
 from runbook.services.common.rules.shared import guards_of, rules_of
 from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 

@@ -1,7 +1,5 @@
 """Record the answers that `status` and the rules of the daily check get from the lab."""
 
-from __future__ import annotations
-
 import errno
 import re
 import socket

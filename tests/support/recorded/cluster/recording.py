@@ -1,7 +1,5 @@
 """What a cluster answered during one diagnosis, unparsed, and its file."""
 
-from __future__ import annotations
-
 import base64
 import tarfile
 from contextlib import suppress

@@ -1,7 +1,5 @@
 """Answer the product's clients from a recording. What it lacks is unknown, and no socket is opened."""
 
-from __future__ import annotations
-
 import io
 import os
 import pkgutil

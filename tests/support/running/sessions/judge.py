@@ -3,8 +3,6 @@
 Each rule yields a line for each violation.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

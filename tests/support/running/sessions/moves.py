@@ -1,7 +1,5 @@
 """Draw the moves of one person who works through a notebook several times, and not very tidily."""
 
-from __future__ import annotations
-
 from random import Random
 
 SECTIONS = {"colour": "20.1", "size": "20.2", "supplier": "20.3"}

@@ -1,7 +1,5 @@
 """Play moves in a real `runbook open` on a loopback host, and note what the person and the host have seen."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

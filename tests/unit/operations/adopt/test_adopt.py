@@ -1,7 +1,5 @@
 """Parameters that are read from hosts, mistakes of the document in what they report, and the file that is written."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

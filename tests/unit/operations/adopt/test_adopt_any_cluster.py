@@ -3,8 +3,6 @@
 The hosts are models. The services are replaced at their clients, and answer for the site that made the models.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, nullcontext

@@ -1,7 +1,5 @@
 """What `adopt` writes about apps: loaded again, it describes each app, and a change of one is a difference."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """`adopt` finds each machine once, however the cluster spells it, and reports where the cluster's lists differ."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any

@@ -1,7 +1,5 @@
 """MySQL's app stays as `adopt` found it, and each changed line changes one thing."""
 
-from __future__ import annotations
-
 import subprocess
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`adopt --copy-secrets --backups --notify`, and the page that uses them."""
 
-from __future__ import annotations
-
 import re
 import shlex
 import subprocess

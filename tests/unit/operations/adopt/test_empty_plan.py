@@ -3,8 +3,6 @@
 ADOPT_SEEDS=500 draws more clusters.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import socket

@@ -1,7 +1,5 @@
 """The operations backup, prove_backup and restore, and their commands, with parts that keep their state in memory."""
 
-from __future__ import annotations
-
 import errno
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The parts `apps` and `mesos` of a backup, with a Marathon and a master on the loopback."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from itertools import repeat

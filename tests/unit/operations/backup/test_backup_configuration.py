@@ -1,7 +1,5 @@
 """The part `configuration` on a host of the loopback, whose /etc is a directory of the test."""
 
-from __future__ import annotations
-
 import io
 import shutil
 import tarfile

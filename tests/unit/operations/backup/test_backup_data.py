@@ -1,7 +1,5 @@
 """The part `data` and the scratch server of the part `database`, on a host of the loopback with doubles of Docker."""
 
-from __future__ import annotations
-
 import errno
 import io
 import json

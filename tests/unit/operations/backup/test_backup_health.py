@@ -1,7 +1,5 @@
 """The health and the proof of each part: which backup is `last`, and what the commands and the daily check show."""
 
-from __future__ import annotations
-
 import re
 from datetime import UTC, datetime, timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """What commit c3f020c wrote keeps working. tests/payloads/backups/c3f020c/README.md describes it."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import shutil

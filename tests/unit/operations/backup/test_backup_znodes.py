@@ -1,7 +1,5 @@
 """The part `znodes` of a backup, with a real ZooKeeper on the loopback where this machine has Debian's."""
 
-from __future__ import annotations
-
 import hashlib
 import socket
 import struct

@@ -1,7 +1,5 @@
 """What commits 015ec82d, d0948813 and 76d4d444 wrote keeps working. A README beside each backup describes it."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Which paths of a host are saved as the data of an app, and which a restore may write."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The time of `--before`, the age of a backup, and `backup list --tables`."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """The files of a host that a restore leaves alone, because a password or a data directory has changed."""
 
-from __future__ import annotations
-
 from pathlib import PurePosixPath
 
 import pytest

@@ -1,7 +1,5 @@
 """The end of a restore that loses the lock of its site."""
 
-from __future__ import annotations
-
 from unittest.mock import Mock
 
 import pytest

@@ -1,7 +1,5 @@
 """The part `software` on SSH servers of the loopback. tests/lab/test_software_nodes.py has the real rpm and yum."""
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import io

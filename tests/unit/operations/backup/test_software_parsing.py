@@ -1,7 +1,5 @@
 """An archive counts as saved only if it is whole."""
 
-from __future__ import annotations
-
 import io
 import tarfile
 from functools import partial

@@ -1,7 +1,5 @@
 """The parameter `software`: a rollout installs saved files, and asks no repository."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Saved packages with the rpm in PATH, which gets a database of its own and installs below the test's directory."""
 
-from __future__ import annotations
-
 import io
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """The way back from a restore that took several runs."""
 
-from __future__ import annotations
-
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`runbook bundle`. tests/payloads/bundles has a bundle of each format."""
 
-from __future__ import annotations
-
 import gzip
 import io
 import json

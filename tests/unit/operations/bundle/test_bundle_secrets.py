@@ -1,7 +1,5 @@
 """A bundle is not encrypted, so `runbook bundle make` refuses what may contain a secret."""
 
-from __future__ import annotations
-
 import io
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A drain ends only the tasks that its gates named, whatever happened before it or happens meanwhile."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The operator's command: when the quorums allow it, and what the record shows of it."""
 
-from __future__ import annotations
-
 import os
 import signal
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The prediction of a drain, on the slaves that were recorded from Mesos 0.28.0 (nine-chapters/leader_state.json)."""
 
-from __future__ import annotations
-
 from copy import deepcopy
 from typing import Any
 

@@ -1,7 +1,5 @@
 """A drill names the tasks and the data that it puts at stake, claims only what it saw, and always ends its fault."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any, cast

@@ -1,7 +1,5 @@
 """The observer of a drill finds Marathon's leader, however that announces itself."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The victims and the prediction of each drill, and how requests become a measurement."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The smallest clusters whose members can be drained or changed, and the order of such a change."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A slave that leaves the cluster is stopped without a drain only if it is known not to run."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import pytest

@@ -1,7 +1,5 @@
 """Members of ZooKeeper and masters leave and join in an order, and with data, that cannot harm the others."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from datetime import UTC, datetime

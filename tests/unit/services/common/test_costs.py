@@ -1,7 +1,5 @@
 """The table of costs, and the parsers of options and of `zk://`."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 import pytest

@@ -1,7 +1,5 @@
 """Daemons in containers are checked and saved through their mounts, and nothing changes them or starts a second one."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial

@@ -1,7 +1,5 @@
 """Copies of a daemon outside its unit, and the permissions of its files. They are read on this machine."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import uuid

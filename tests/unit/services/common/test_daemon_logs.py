@@ -1,7 +1,5 @@
 """The tables that are made from the logs of a daemon."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

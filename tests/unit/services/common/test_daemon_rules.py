@@ -1,7 +1,5 @@
 """The causes that any daemon can have, on models of a master's host."""
 
-from __future__ import annotations
-
 import re
 from dataclasses import replace
 from pathlib import Path

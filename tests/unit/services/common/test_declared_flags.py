@@ -1,7 +1,5 @@
 """A flag of the parameter file reaches the next start in each packaging, or is refused before anything is written."""
 
-from __future__ import annotations
-
 import json
 import re
 import subprocess

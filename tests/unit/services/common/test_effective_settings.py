@@ -4,8 +4,6 @@ The layouts follow AnsibleShipyard/ansible-mesos (variables),
 deric/puppet-mesos (files without a newline) and mdsol/mesos_cookbook (a wrapper with all flags).
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 import subprocess

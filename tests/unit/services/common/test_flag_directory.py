@@ -1,7 +1,5 @@
 """Files and variables with which mesos-master and Marathon would not start."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

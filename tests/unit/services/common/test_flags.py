@@ -1,7 +1,5 @@
 """The flags that a daemon's files set, those that its process runs with, and flags that no parameter names."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 

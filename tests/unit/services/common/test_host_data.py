@@ -1,7 +1,5 @@
 """Every way to declare data outside the sandbox, and the declarations that only look like one."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """An `Endpoint` with services that answer correctly, wrongly, late, elsewhere or not at all."""
 
-from __future__ import annotations
-
 import base64
 import gc
 import gzip

@@ -1,7 +1,5 @@
 """Which files count as edited since a daemon started."""
 
-from __future__ import annotations
-
 from runbook.services.mesos.flags import SLAVE, flag_source
 from tests.support.models.daemons import LATER, start
 from tests.support.models.host import ModelHost

@@ -1,7 +1,5 @@
 """A daemon is not restarted while a connection is blocked that its new process must open."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from types import SimpleNamespace
 

@@ -1,7 +1,5 @@
 """A machine is what it reports: the daemons' address, the hosts of tasks, and one machine that is listed twice."""
 
-from __future__ import annotations
-
 import socket
 from unittest.mock import Mock
 

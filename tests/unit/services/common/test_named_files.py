@@ -1,7 +1,5 @@
 """The files that a wrapper names: which of them must be readable for the daemon's start to be known."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

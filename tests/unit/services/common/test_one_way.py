@@ -1,7 +1,5 @@
 """A setting of each of the five daemons takes the same way, from the parameters to the plan of a rollback."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

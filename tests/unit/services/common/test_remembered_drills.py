@@ -1,7 +1,5 @@
 """A drill is due until it has run for its configuration. The notes are files on hosts of the loopback."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Why a daemon with flags restarts, and the hooks by which a subclass changes that."""
 
-from __future__ import annotations
-
 from dataclasses import fields
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Units and files of variables are read as systemd and a shell would read them, and none of them is run."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Daemons stay on the znode of their cluster, and get no flag that excludes one which they have."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import nullcontext
 from unittest.mock import Mock

@@ -1,7 +1,5 @@
 """Chapter 5 without hosts: sites without Marathon, and a Marathon that does not answer."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Recovery of the workload after a restart of Docker, and the containers of an app."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Questions to Docker, on recorded answers of Docker 20.10.24 and a published one of 1.12 with devicemapper."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook.engine.hosts import Hosts

@@ -1,7 +1,5 @@
 """`docker.settings`: what is written, when Docker restarts, and what is refused before daemon.json changes."""
 
-from __future__ import annotations
-
 import html
 import json
 import re

@@ -1,7 +1,5 @@
 """The rules for Docker: its daemon, its settings, its storage and its network."""
 
-from __future__ import annotations
-
 import shlex
 from dataclasses import replace
 

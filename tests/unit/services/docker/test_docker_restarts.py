@@ -1,7 +1,5 @@
 """Restarts of Docker: what the gate names, and what a later run knows about a restart of an earlier one."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

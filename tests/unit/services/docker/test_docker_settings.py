@@ -1,7 +1,5 @@
 """Settings of daemon.json that a restart of Docker would activate, and paths that every user may write to."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Steps for Docker hosts: what is behind the gate `restart-docker`, and which images a host needs."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any

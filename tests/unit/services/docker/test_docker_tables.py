@@ -1,7 +1,5 @@
 """Tables about Docker hosts, on recorded answers of Docker 20.10.24."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -4,8 +4,6 @@ The stored forms come from the lab's double of 1.1.1, which the contract tests h
 versions follow `AppNormalization.scala` (read, not run).
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

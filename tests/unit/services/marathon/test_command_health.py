@@ -1,7 +1,5 @@
 """An app with a COMMAND health check after an election of Marathon, as recorded from Marathon 1.1.1 and Mesos 1.0.4."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

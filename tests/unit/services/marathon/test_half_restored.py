@@ -1,7 +1,5 @@
 """No step starts an app while a restore has left MySQL or the app's files half restored."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from datetime import UTC, datetime

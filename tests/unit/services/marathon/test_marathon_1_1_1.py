@@ -1,7 +1,5 @@
 """What the real Marathon 1.1.1 does, although its documentation does not say so, and how the steps deal with it."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

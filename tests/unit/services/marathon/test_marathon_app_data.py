@@ -1,7 +1,5 @@
 """Every step that ends, moves, restarts or adds a task of an app with data has a gate that names the data."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Any

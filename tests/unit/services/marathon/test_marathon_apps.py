@@ -1,7 +1,5 @@
 """Definitions of apps: only real differences from what Marathon answers count, and requests contain what they need."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The one account of capacity: what Marathon's `ResourceMatcher.scala` counts, and that its users agree."""
 
-from __future__ import annotations
-
 from functools import partial
 from random import Random
 from typing import Any

@@ -1,7 +1,5 @@
 """Chapter 4 with a Marathon on the loopback: its sections, their results in the record, and the drill's gate."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

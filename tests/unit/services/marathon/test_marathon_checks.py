@@ -1,7 +1,5 @@
 """Claims about the instances of Marathon, their framework, their data in ZooKeeper, and the answers of apps."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace

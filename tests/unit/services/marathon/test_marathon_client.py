@@ -1,7 +1,5 @@
 """The client of Marathon: its requests, its results, and the named error for each refusal."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Apps as steps in every mode, and the deployments that they follow."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from typing import Any
 

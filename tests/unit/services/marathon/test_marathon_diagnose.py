@@ -1,7 +1,5 @@
 """Why Marathon or an app does not run: log lines, failures, waiting tasks, slaves without room, and locks."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Any
 

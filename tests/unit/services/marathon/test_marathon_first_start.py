@@ -1,7 +1,5 @@
 """When Marathon is known to have never run."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """Room for a task on slaves with reservations or numeric attributes (`ResourceMatcher.scala`, `Constraints.scala`)."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 from typing import Any, cast
 

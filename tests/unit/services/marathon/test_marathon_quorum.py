@@ -1,7 +1,5 @@
 """An instance of Marathon restarts only while another one can take over."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """The crash drill kills exactly one task, and the tasks of lost hosts are found with their replacements."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

@@ -1,7 +1,5 @@
 """Apps that can write to the data of others: in a rollout, on the board, in a restore, and when an image is loaded."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from pathlib import Path

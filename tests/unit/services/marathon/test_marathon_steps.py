@@ -1,7 +1,5 @@
 """The steps of an instance of Marathon: what they make of a state, and what their scripts do in real shells."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

@@ -1,7 +1,5 @@
 """Apps and tasks of Marathon as tables."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

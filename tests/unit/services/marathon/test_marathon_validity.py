@@ -1,7 +1,5 @@
 """The rules of `validity`, held to what the real Marathon 1.1.1 answered to each definition."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """A Marathon that is installed already needs no RPM file under `artifacts`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

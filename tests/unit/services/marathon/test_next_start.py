@@ -1,7 +1,5 @@
 """No task is ended while its successor would not get its image."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

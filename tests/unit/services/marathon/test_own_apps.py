@@ -1,7 +1,5 @@
 """The operator's own apps with a Marathon on the loopback: chapters, order, gates, failures, drift, and requests."""
 
-from __future__ import annotations
-
 import json
 import os
 import ssl

@@ -1,7 +1,5 @@
 """The rules for Mesos, Marathon, apps and versions, on a recorded state of the leader and on models of hosts."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """`secretFiles` of an app: what is refused, what Marathon gets, and what happens to the files of a host."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path, PurePosixPath
 from typing import Any

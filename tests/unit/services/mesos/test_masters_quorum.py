@@ -1,7 +1,5 @@
 """The boundaries of the masters' quorum: what is allowed with just enough replicas, and refused with one less."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import pytest

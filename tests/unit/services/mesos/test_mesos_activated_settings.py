@@ -1,7 +1,5 @@
 """What a restart of Mesos activates: its gates, its forecast, and weights that have no effect."""
 
-from __future__ import annotations
-
 from dataclasses import fields, replace
 from unittest.mock import Mock
 

@@ -1,7 +1,5 @@
 """Chapters 2 and 3 on selected hosts: the others still have their earlier settings, and are not judged."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from unittest.mock import Mock

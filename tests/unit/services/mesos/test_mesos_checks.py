@@ -1,7 +1,5 @@
 """Which master may be restarted, in which order, and which slaves are registered, by recorded answers of Mesos."""
 
-from __future__ import annotations
-
 import copy
 from dataclasses import replace
 from typing import Any

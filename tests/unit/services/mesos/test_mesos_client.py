@@ -1,7 +1,5 @@
 """The clients for masters and slaves, with recorded answers of 0.28 and those that later versions give instead."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Callable, Iterator

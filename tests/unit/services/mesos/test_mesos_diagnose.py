@@ -1,7 +1,5 @@
 """Known failures and milestones in the recorded logs of real daemons, and the settings of a slave that will fail."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Who leads and whether that leader works, by recorded answers of masters and ZooKeeper in good and bad moments."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta

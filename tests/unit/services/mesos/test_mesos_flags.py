@@ -1,7 +1,5 @@
 """The flags of masters and slaves: those of the parameters, those that daemons report, and flags that are lists."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What a slave will do with new settings, from its state, its refusal or its files, as recorded from Mesos 0.28.0."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

@@ -1,7 +1,5 @@
 """What keeps a master from being started or stopped, and what the steps that end tasks show and notice."""
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Sequence
 from dataclasses import replace

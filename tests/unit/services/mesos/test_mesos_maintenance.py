@@ -4,8 +4,6 @@ Those for 0.28 are compared with the recording (nine-chapters/maintenance.json);
 HTTP API', and its fields of a slave with `SlaveWriter` in src/master/readonly_handler.cpp.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """The types of Mesos' state: every recorded answer, null fields, and Mesos' arithmetic."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

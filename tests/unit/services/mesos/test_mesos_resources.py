@@ -1,7 +1,5 @@
 """The values in the flags `--resources` and `--attributes`."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook.services.mesos.resources import show

@@ -1,7 +1,5 @@
 """Which settings Mesos refuses with 'Incompatible slave info', by recorded refusals."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The steps of masters and slaves: their plans, and their scripts in real shells."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import uuid

@@ -1,7 +1,5 @@
 """The state of Mesos as tables: the values of recorded answers, and the same typed columns without any."""
 
-from __future__ import annotations
-
 import pandas as pd
 import pytest
 

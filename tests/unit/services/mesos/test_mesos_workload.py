@@ -1,7 +1,5 @@
 """The executors and containers on a host. What cannot be listed never counts as no tasks."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook.errors import StepFailed

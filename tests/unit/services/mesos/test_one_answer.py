@@ -1,7 +1,5 @@
 """`status`, `verify`, the rules and the board judge the same states of Mesos alike."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

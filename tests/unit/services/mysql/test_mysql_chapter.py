@@ -1,7 +1,5 @@
 """Chapter 6 without hosts: what it requires when it opens."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

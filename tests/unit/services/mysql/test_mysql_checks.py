@@ -1,7 +1,5 @@
 """Checks of a deployed MySQL, on answers of Marathon, Docker and clients."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import datetime
 from typing import Any

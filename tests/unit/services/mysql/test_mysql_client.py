@@ -1,7 +1,5 @@
 """Clients of MySQL: every failure is a named error, and no password is shown. tests/lab uses a real server."""
 
-from __future__ import annotations
-
 import hashlib
 import socket
 import threading

@@ -1,7 +1,5 @@
 """The apps behind the addresses of MySQL's clients. The tasks have the fields of Marathon 1.1.1's `/v2/tasks`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

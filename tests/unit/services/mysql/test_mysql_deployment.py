@@ -1,7 +1,5 @@
 """The deployment of MySQL and its durability test guard the data themselves, whichever sections ran before them."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Why MySQL does not run: by the exit of its container, its log, and the errors of clients."""
 
-from __future__ import annotations
-
 import json
 import os
 from dataclasses import replace

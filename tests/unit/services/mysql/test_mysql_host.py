@@ -1,7 +1,5 @@
 """The state of the data's host."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import pytest

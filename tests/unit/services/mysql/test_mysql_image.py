@@ -1,7 +1,5 @@
 """MySQL's image on a host that has another image under the same tag."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Prerequisites of MySQL (6.3), judged on recorded answers of Mesos 0.28.0."""
 
-from __future__ import annotations
-
 import copy
 from dataclasses import replace
 from functools import cache

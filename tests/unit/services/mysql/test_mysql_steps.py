@@ -1,7 +1,5 @@
 """The app of MySQL and the steps for its host: no password is readable by others, one server per directory."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """Tables about MySQL."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook.errors import LoginRefused

@@ -1,7 +1,5 @@
 """The record has the statements by which a restore removes or replaces data, each with its own result."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,5 @@
 """Leftovers of a manual installation, on models of hosts."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

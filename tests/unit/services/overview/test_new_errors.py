@@ -1,7 +1,5 @@
 """The daily check quotes each error of a running server once."""
 
-from __future__ import annotations
-
 import tarfile
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Chapter 0: versions and addresses on models of hosts, and the effect of preflight on the chapter."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """Preflight: the checks, on models of hosts."""
 
-from __future__ import annotations
-
 import io
 import json
 from pathlib import Path

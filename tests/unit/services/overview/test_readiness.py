@@ -1,7 +1,5 @@
 """The claim of chapter 0 that the hosts are ready."""
 
-from __future__ import annotations
-
 from runbook.engine.hosts import Hosts
 from runbook.overview.chapter import readiness
 from runbook.overview.preflight import Preflight

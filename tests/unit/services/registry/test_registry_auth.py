@@ -1,7 +1,5 @@
 """Authentication to a registry: only if it asks, only over TLS, and without credentials in any message."""
 
-from __future__ import annotations
-
 import base64
 import json
 import time

@@ -1,7 +1,5 @@
 """Chapter 7 without hosts: what is refused when it is opened, and the tables of the registry's content."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

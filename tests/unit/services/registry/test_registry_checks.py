@@ -1,7 +1,5 @@
 """Checks of chapter 7 with images: which image is used, and what remains on hosts and in the registry."""
 
-from __future__ import annotations
-
 import json
 import os
 from contextlib import AbstractContextManager

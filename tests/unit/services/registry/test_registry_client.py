@@ -1,7 +1,5 @@
 """The client with recorded answers of registry 2.8.2, and with those of older, newer and broken ones."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import threading

@@ -1,7 +1,5 @@
 """Reports on containers: what Docker prints."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook.errors import HostUnreachable

@@ -1,7 +1,5 @@
 """The errors of Docker's pushes and pulls. Lines of 20.10 are recorded from the lab; that of 1.11 is the document's."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook.services.registry import docker_errors, proxy

@@ -1,7 +1,5 @@
 """The gate of 7.2 in a plan whose earlier chapters start tasks, and which restarts that approves."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -4,8 +4,6 @@ The output of 2.8.2 is recorded (tests/payloads/registry-2.8.2); the line of cou
 are those of `registry/storage/garbagecollect.go` at these versions.
 """
 
-from __future__ import annotations
-
 import signal
 from collections.abc import Callable, Iterator
 from pathlib import Path

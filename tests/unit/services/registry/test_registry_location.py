@@ -1,7 +1,5 @@
 """Where a registry keeps its images, and what a replacement of its container keeps or refuses."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from dataclasses import replace

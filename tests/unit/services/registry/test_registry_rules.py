@@ -1,7 +1,5 @@
 """The rules for the registry: its container, its storage, and the Docker hosts that use it."""
 
-from __future__ import annotations
-
 import json
 import shlex
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Steps on the registry's host: its container, its users, and certificates that Docker would refuse."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from datetime import timedelta
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Damaged files of a registry are named, with hints that repair them; and where its collector finds its settings."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 from pathlib import Path

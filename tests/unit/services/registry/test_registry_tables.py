@@ -1,7 +1,5 @@
 """The content of a registry as tables: their types, shared and lost content, and indexes."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """Steps for tags: what is deleted together, what breaks, and what is verified."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from typing import Any
 

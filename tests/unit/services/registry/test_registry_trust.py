@@ -1,7 +1,5 @@
 """Docker's trust: where it is configured, and steps that change daemon.json or the command line, never both."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Which names of images may mean the registry of the site."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

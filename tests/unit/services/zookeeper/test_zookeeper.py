@@ -1,7 +1,5 @@
 """Answers of members, and what they mean for the ensemble."""
 
-from __future__ import annotations
-
 import socket
 import struct
 import threading

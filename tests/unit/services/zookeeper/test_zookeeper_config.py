@@ -1,7 +1,5 @@
 """zoo.cfg as ZooKeeper reads it, foreign settings, and how a running member differs from its file."""
 
-from __future__ import annotations
-
 import pytest
 
 from runbook.services.zookeeper.config import (

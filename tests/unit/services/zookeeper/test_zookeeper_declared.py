@@ -1,7 +1,5 @@
 """`zookeeper.settings`: what is written, what asks at a gate, and what is refused before zoo.cfg changes."""
 
-from __future__ import annotations
-
 from unittest.mock import MagicMock
 
 import pytest

@@ -3,8 +3,6 @@
 Most tests change single things on the model of a healthy member.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

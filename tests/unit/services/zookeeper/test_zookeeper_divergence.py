@@ -1,7 +1,5 @@
 """Members that serve with different data: `verify` and `status` share one comparison."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from dataclasses import replace

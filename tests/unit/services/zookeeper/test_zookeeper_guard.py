@@ -1,7 +1,5 @@
 """A member is present, absent or unknown, and the step that starts or stops it refuses what could cost the quorum."""
 
-from __future__ import annotations
-
 import inspect
 import os
 import socket

@@ -1,7 +1,5 @@
 """A member on its host: installation, user, unit, admin server, and the files that administrators maintain."""
 
-from __future__ import annotations
-
 import io
 import subprocess
 import tarfile

@@ -1,7 +1,5 @@
 """What the daily check foresees for ZooKeeper: connections, znodes, and a reboot."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 import pytest

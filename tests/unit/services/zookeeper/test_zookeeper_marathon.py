@@ -1,7 +1,5 @@
 """Whether Marathon works after a restart of ZooKeeper, with a fake one on the loopback."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from types import SimpleNamespace

@@ -1,7 +1,5 @@
 """The boundaries of ZooKeeper's quorum: what is allowed with just enough members, and refused with one less."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import combinations
 

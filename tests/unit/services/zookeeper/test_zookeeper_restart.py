@@ -1,7 +1,5 @@
 """A restart of ZooKeeper keeps what the process has, or is refused before the stop."""
 
-from __future__ import annotations
-
 import os
 import signal
 import subprocess

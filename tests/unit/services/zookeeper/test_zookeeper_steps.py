@@ -1,7 +1,5 @@
 """The steps of a member: myid, zoo.cfg and the daemon."""
 
-from __future__ import annotations
-
 import subprocess
 from pathlib import Path
 
