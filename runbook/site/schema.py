@@ -5,6 +5,8 @@ work, the default is a corrected one, with the reason. The comment on a field is
 documentation (docs/reference.py).
 """
 
+from __future__ import annotations  # public attributes without a value stay listed in the `__dict__` of their class
+
 import difflib
 import operator
 import re

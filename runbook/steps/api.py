@@ -4,6 +4,8 @@
 verify, one result.
 """
 
+from __future__ import annotations  # public attributes without a value stay listed in the `__dict__` of their class
+
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence

@@ -11,6 +11,8 @@ script. There are three answers, so that an error is never taken for "does not e
 To write a fact, subclass `SingleFact`. Subclass `Fact` if one run of the script can answer many questions.
 """
 
+from __future__ import annotations  # public attributes without a value stay listed in the `__dict__` of their class
+
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, fields
