@@ -132,6 +132,15 @@ def _detect_remote_place(text: str, hint: str) -> NotLocal | None:
     return NotLocal(message, f"{hint}; begin a local name that has a colon with ./")
 
 
+def is_present(path: Path) -> bool:
+    """Return whether a path exists. Raises OSError if that is unknown, for which `Path.exists` returns False."""
+    try:
+        path.stat()
+    except FileNotFoundError, NotADirectoryError:
+        return False
+    return True
+
+
 def upwards(name: str | Path) -> Path:
     """Return the path of a default such as `outputs`: here, or in a parent up to the top of the working directory.
 
@@ -139,7 +148,7 @@ def upwards(name: str | Path) -> Path:
     Returns `name` unchanged if it is here, or nowhere.
     """
     relative = Path(name)
-    if os.path.exists(relative):  # Path.exists() raises an error for a name that is too long
+    if relative.exists():
         return relative
     for directory in _parents_in_working_directory():
         if os.path.exists(directory / relative) and foreign_owner(directory / relative) is None:

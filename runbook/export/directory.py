@@ -12,7 +12,7 @@ import msgspec
 
 from runbook._util.decoding import from_json
 from runbook._util.ownership import choose_file_mode, give_to_owner, make_private_directory
-from runbook._util.paths import read_regular
+from runbook._util.paths import is_present, read_regular
 from runbook._util.wording import first
 from runbook.errors import ParameterError, RunbookError
 from runbook.export import decisions
@@ -70,7 +70,7 @@ def _build_occupied_error(directory: Path, message: str, hint: str = _ANOTHER) -
 def _list_replaceable_files(directory: Path, new: WrittenFiles) -> list[str]:
     """Return the files that the `new` export replaces. Raises ParameterError for foreign or edited files."""
     if not (directory / LIST).exists():
-        names = os.listdir(directory) if directory.exists() else []
+        names = os.listdir(directory) if is_present(directory) else []
         if others := sorted(name for name in names if name not in _OF_THE_TEAM and not name.startswith(_STAGING)):
             raise _build_occupied_error(
                 directory, f"the directory is not empty, and has no earlier export: {first(others, 3)}"

@@ -22,6 +22,7 @@ from typing import IO
 import fsspec
 
 from runbook._util.ownership import give_to_owner, make_private_directory
+from runbook._util.paths import is_present
 from runbook.errors import RecordError, install_hint
 from runbook.fleet.order import refusal
 from runbook.records import attempts, files, journal, record, verification, viewing
@@ -114,7 +115,7 @@ class RecordStore:
             with self._files.open(self._build_path(f"sites/{target.parent.name}/{target.name}.{attempt}.tar")) as file:
                 _unpack_record(file, arrived)
             require_intact(arrived, sha256)
-            if target.exists():
+            if is_present(target):
                 mine, theirs = (files.read(place / journal.NAME) for place in (target, arrived))
                 if mine == theirs:
                     require_intact(target, sha256)

@@ -75,7 +75,7 @@ class RestoreAttempt(msgspec.Struct, frozen=True):
 def unfinished_restores(store: StoreDirectory) -> list[RestoreAttempt]:
     """Return the unfinished restores of all sites, oldest first. Raises BackupError if a file cannot be read."""
     attempts = []
-    for path in sorted(store.root.glob("restores/[0-9]*Z-*.json")):
+    for path in store.list_paths("restores", "[0-9]*Z-*.json"):
         try:
             attempt = from_json(files.read(path), RestoreAttempt)
         except (OSError, RecordError, msgspec.MsgspecError) as error:

@@ -16,7 +16,7 @@ from typing import IO
 import msgspec
 
 from runbook._util.decoding import from_builtins, from_json
-from runbook._util.paths import open_regular, read_regular
+from runbook._util.paths import is_present, open_regular, read_regular
 from runbook._util.wording import size
 from runbook.errors import BackupError, RecordError, StoreFull
 from runbook.events import reported
@@ -92,7 +92,8 @@ class Blobs:
         if free < len(packed) + RESERVE:
             raise StoreFull(f"{self.root} has only {size(free)} free", "make room on that disk")
         entry = Entry(tag, len(content), hashlib.sha256(packed).hexdigest(), compression="gzip")
-        is_new = not self.path(entry.stored).exists()
+        with writing(self.root):
+            is_new = not is_present(self.path(entry.stored))
         self._write_file(self._build_index_path(tag, recipients, "gzip"), msgspec.json.encode(entry), durable=False)
         self._write_spans(entry.stored, spans, recipients)
         self._write_file(self.path(entry.stored), bytes(packed), durable=True)
@@ -227,10 +228,10 @@ class Blobs:
         for suffix in _INDEX_SUFFIXES.values():
             for path in self.root.glob(f"index/*/{_DIGEST_PATH}{suffix}"):
                 entry = _read_index_entry(path)
-                if entry is None or not self.path(entry.stored).exists():
+                if entry is None or not is_present(self.path(entry.stored)):
                     path.unlink()
         for path in self.root.glob(f"index/*/{_DIGEST_PATH}{_SPANS}"):
-            if not self.path(path.stem).exists():
+            if not is_present(self.path(path.stem)):
                 path.unlink()
 
     def clear_temporary(self) -> None:

@@ -1,10 +1,10 @@
 """List and read the backups in a directory."""
 
-import os
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from runbook._util.paths import is_present
 from runbook.errors import BackupError
 from runbook.store.backup import Backup
 from runbook.store.blobs import Blobs
@@ -29,11 +29,23 @@ class StoreDirectory:
         """Return the names of all backups, damaged ones too, sorted by the second in which they began.
 
         Stray files are left out. A backup that was renamed is not: its files must not be taken for unused.
+        Raises BackupError.
         """
-        paths = self.root.glob("backups/*")
-        return sorted(
-            path.name for path in paths if BACKUP_NAME.fullmatch(path.name) or os.path.isfile(path / MANIFEST)
-        )
+        paths = self.list_paths("backups", "*")
+        return [path.name for path in paths if BACKUP_NAME.fullmatch(path.name) or _may_have_manifest(path)]
+
+    def list_paths(self, directory: str, pattern: str) -> list[Path]:
+        """Return the paths in a directory of the store whose names match, sorted; none if it is missing.
+
+        Raises BackupError. `Path.glob` would report an unreadable directory as empty, and all files as unused.
+        """
+        try:
+            return sorted(path for path in (self.root / directory).iterdir() if path.match(pattern))
+        except FileNotFoundError, NotADirectoryError:
+            return []
+        except OSError as error:
+            message = f"{self.root / directory}: cannot be read: {error.strerror}"
+            raise BackupError(message, "check its disk and its permissions, then repeat this command") from error
 
     def backup(self, name: str) -> Backup:
         """Return a backup by its name. Raises BackupError if its manifest is not the one that was written."""
@@ -64,3 +76,10 @@ class StoreDirectory:
             except BackupError as error:
                 damaged[name] = error
         return sorted(readable, key=lambda backup: backup.manifest.started), damaged
+
+
+def _may_have_manifest(path: Path) -> bool:
+    try:
+        return is_present(path / MANIFEST)
+    except OSError:  # it then counts as a damaged backup, which stops pruning
+        return True

@@ -393,7 +393,7 @@ def read_ledgers(
 
 def list_sites(store: StoreDirectory, backups: Iterable[Backup]) -> list[str]:
     """Return the names of the sites that have a stored ledger or one of `backups`."""
-    stored = {path.stem for path in store.root.glob("losses/*.json") if not is_stray(path.name)}
+    stored = {path.stem for path in store.list_paths("losses", "*.json") if not is_stray(path.name)}
     return sorted(stored.union(backup.manifest.site for backup in backups))
 
 

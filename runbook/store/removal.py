@@ -2,6 +2,7 @@
 
 from collections.abc import Collection, Mapping, Sequence
 
+from runbook._util.paths import is_present
 from runbook._util.wording import first
 from runbook.errors import BackupError, StoreFull
 from runbook.records import files
@@ -134,7 +135,7 @@ def _delete_backups(store: StoreDirectory, names: Collection[str], kept: Sequenc
     used = {digest for backup in kept for digest in backup.stored_files()}
     with writing(store.root):
         blobs.clear_temporary()
-        if not (store.root / "backups").exists():  # no backup was ever begun
+        if not is_present(store.root / "backups"):  # no backup was ever begun
             return 0
         for name in names:  # first out of sight, so that no backup is listed with files missing
             (store.root / "backups" / name).rename(blobs.temporary / name)

@@ -17,7 +17,7 @@ import jinja2
 
 from runbook import __version__
 from runbook._util.hashing import sha256
-from runbook._util.paths import MANIFEST
+from runbook._util.paths import MANIFEST, is_present
 from runbook.errors import COMMAND_LINE, ParameterError, RunbookError
 from runbook.site import Role, Site, editor_schema
 from runbook.site.ssh_config import SshConfig, portable, read_config
@@ -87,7 +87,7 @@ def upgrade(directory: Path) -> list[str]:
         name = source.relative_to(FILES).as_posix()
         content, target = _read_for_install(source), directory / name
         hashes[name] = sha256(content)
-        if target.exists():
+        if is_present(target):
             current = sha256(target.read_bytes())
             if current == hashes[name] or installed.get(name) == hashes[name]:
                 continue

@@ -1,5 +1,7 @@
 """What `backup prune` keeps, names and asks."""
 
+import errno
+import os
 import random
 import weakref
 from datetime import UTC, datetime
@@ -180,6 +182,29 @@ def test_stray_files_confuse_nothing_and_stay(tmp_path: Path) -> None:
     assert "1 of 3 backups" in prune(store, "--yes", "--damaged")
     assert (store.find().id, command("verify", store).exit_code) == (last.id, 0)
     assert [path for path in strays if not path.exists()] == []
+
+
+@pytest.mark.parametrize("directory", ["backups", "restores"])
+@pytest.mark.parametrize("number", [errno.EIO, errno.EACCES])
+def test_nothing_is_removed_if_a_directory_cannot_be_listed(
+    tmp_path: Path, directory: str, number: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    store, scandir = Store.create(tmp_path / "store"), os.scandir
+    with store.writer("test", Recipients.of([])) as writer:
+        writer.add("mysql/dump.sql", [b"rows"])
+        writer.parts["mysql"] = {}
+        writer.finish()
+    (store.root / directory).mkdir(exist_ok=True)
+
+    def fail(path):
+        if str(path).rstrip("/") == str(store.root / directory):
+            raise OSError(number, os.strerror(number), str(path))
+        return scandir(path)
+
+    with monkeypatch.context() as patch, pytest.raises(BackupError, match=f"{directory}: cannot be read"):  # noqa: PT012
+        patch.setattr(os, "scandir", fail)
+        store.remove([])
+    assert not store.find().faults(["mysql/dump.sql"])
 
 
 def test_a_renamed_backup_keeps_its_files(store: Store) -> None:
