@@ -9,7 +9,7 @@ from runbook._util.interactive import is_batch, is_kernel
 
 
 def collect_rarely() -> None:
-    """Search for garbage after 100,000 new objects, instead of 700. Imports and parsed files leave next to none."""
+    """Search for garbage after 100,000 new objects, instead of 2,000. Imports and parsed files leave next to none."""
     gc.set_threshold(100_000)
 
 

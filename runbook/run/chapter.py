@@ -17,6 +17,7 @@ written to the journal in the run's *record*, a directory below `outputs/`.
 from __future__ import annotations
 
 import inspect
+from annotationlib import Format
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -366,7 +367,8 @@ class Chapter:
     @classmethod
     def _has_argument(cls, name: str) -> bool:
         """Return whether an operation declares an argument, in `Arguments` or in its own `configure`."""
-        return name in cls.Arguments.model_fields or name in inspect.signature(cls.configure).parameters
+        configure = inspect.signature(cls.configure, annotation_format=Format.FORWARDREF)
+        return name in cls.Arguments.model_fields or name in configure.parameters
 
     def _live(self, panel: PanelName, table: Table) -> Table:
         """Return `table`, linked to a live `panel` that JupyterLab shows in its place until the chapter ends.

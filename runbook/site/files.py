@@ -70,7 +70,7 @@ def missing_files(
             yield file.problem(field, f"{ca} is not a file", "correct the path")
     if "registry" in present and site.registry.security == "tls" and site.registry.tls is not None:
         for field, path in site.registry.tls:
-            if not os.path.isfile(path):  # Path.is_file() raises an error for a name that is too long
+            if not os.path.isfile(path):
                 yield file.problem(("registry", "tls", field), f"{path} is not a file", "correct the path")
 
 

@@ -421,7 +421,7 @@ def test_chapter_in_a_rollout_uses_its_lock(shared: Path, monkeypatch: pytest.Mo
 
 def test_end_of_the_process_closes_the_record_and_releases_the_lock(tmp_path: Path) -> None:
     program = f"""
-from runbook.run.chapter import Chapter
+from runbook.run.chapter import Chapter, section
 class Practice(Chapter):
     number, title = "1", "Practice"
 Practice.open({str(SITE)!r}, "apply")
@@ -511,3 +511,17 @@ def test_the_error_of_a_property_is_not_taken_for_an_unknown_cell() -> None:
 
     with pytest.raises(AttributeError, match="no_such_field"):
         assert Broken.read(SITE).size
+
+
+def test_a_section_may_name_a_type_that_only_a_type_checker_imports() -> None:
+    class Typed(Chapter):
+        number, title = "20", "Typed"
+
+        def configure(self, size: Unimported = 1) -> None:  # noqa: F821
+            self.size = size
+
+        @section("20.1", "Size")
+        def show_size(self) -> Unimported:  # noqa: F821
+            return self.size
+
+    assert Typed.open(SITE, "plan", reason="test", size=2).show_size() == 2

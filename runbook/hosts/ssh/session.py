@@ -320,6 +320,9 @@ class SshSession:
                 watchdog.renew()
                 emit_progress("the script makes progress", host=self.name)
 
+            if exclusive and self._kept_shell is not None:  # the change may alter what a login finds
+                channels.close(self._kept_shell)
+                self._kept_shell = None
             if pieces and all(piece.shares_shell for piece in pieces) and self._can_keep_shell and not exclusive:
                 status = self._run_in_kept_shell(watchdog, script.removesuffix(EXIT), reader)
             else:

@@ -200,16 +200,12 @@ class TranscriptReader:
         self._pid: int | None = None
         self._shell = ""
         self.broken = ""
+        self.has_begun = False  # on standard output, which a ForceCommand may hold back
 
     @property
     def done(self) -> bool:
         """Whether the end of the script arrived on both streams."""
         return len(self._done) == 2
-
-    @property
-    def has_begun(self) -> bool:
-        """Whether a shell has begun the script."""
-        return self._pid is not None
 
     def feed(self, stream: str, text: str) -> None:
         """Parse more text of `stream`, 'out' or 'err'. An incomplete last line is kept for the next call."""
@@ -247,6 +243,7 @@ class TranscriptReader:
         match words[1:]:
             case ["shell", pid, version] if pid.isdecimal() and current is None:
                 self._pid, self._shell = int(pid), version
+                self.has_begun |= stream == "out"
             case ["begin", key] if current is None and (stream, key) not in self._kept:
                 self._frames.setdefault(key, Frame())
                 self._kept[stream, key] = []

@@ -1,9 +1,10 @@
 """The methods of the notebook `investigate`."""
 
+import re
 from collections import ChainMap, Counter
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Annotated, Self
+from typing import Annotated, Any, Self
 
 import pandas as pd
 from pydantic import Field
@@ -20,8 +21,8 @@ from runbook.hosts.facts import HostFacts
 from runbook.operations.investigate.readings import LOG_KB, STREAMS, Readings, warn_of_silent
 from runbook.operations.operation import Operation
 from runbook.run.chapter import section
-from runbook.secrets import located_references, mask, mask_data
-from runbook.services.marathon.definitions import list_set_fields, without_fields
+from runbook.secrets import mask, mask_data
+from runbook.services.marathon.definitions import list_set_fields
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.questions import app_if_deployed
 from runbook.services.marathon.task_history import KnownTask
@@ -33,8 +34,8 @@ from runbook.views.tables import Table
 
 ROWS = 20
 """The most tasks in a table. `tasks()` and `usage()` have all."""
-_FREE_TEXT = ("cmd", "args", "env", "labels", "container.docker.parameters", "uris")
-"""Left out of a definition. `fetch` repeats `uris`."""
+_FREE_TEXT = frozenset({"cmd", "args", "command", "env", "labels", "parameters", "options", "uris", "storeUrls"})
+"""The fields that are left out of a definition, at any depth. `fetch` repeats `uris`."""
 
 
 @dataclass(frozen=True, repr=False)
@@ -146,12 +147,10 @@ class Investigate(Readings, Operation):
 
     @section("6", "Definition")
     def show_definition(self) -> Table:
-        """Return the app's definition in Marathon, without the fields that may hold a secret in any form."""
+        """Return the app's definition in Marathon, without the free texts, which may hold secrets."""
         name = self.arguments.app and app_id(self.arguments.app)
         app = app_if_deployed(self._begin_reading(), name) if name else None
-        declared_secrets = [str(place[0]) for place, _ in located_references(self.site.apps.get(name[1:], {}))]
-        hidden = [*_FREE_TEXT, *declared_secrets, *(["fetch"] if "uris" in declared_secrets else [])]
-        rows = list_set_fields(mask_data(without_fields(app or {}, hidden)))
+        rows = list_set_fields(mask_data(_drop_free_text(app or {})))
         caption = f"Marathon has no app {name}" if name else "set `app` to see its definition"
         return Table(pd.DataFrame(rows, columns=["field", "value"]), name if app else caption, literal=("value",))
 
@@ -202,6 +201,19 @@ class Investigate(Readings, Operation):
         known = set(self._list_hosts(""))
         hosts = dict.fromkeys(task.host for task in sorted(tasks, key=lambda task: not task.failed))
         return [host for host in hosts if host in known][:WORKERS_EXAMINED]
+
+
+def _drop_free_text(value: Any) -> Any:
+    """Return a part of a definition without `_FREE_TEXT`, and with only the hosts of its URIs."""
+    if isinstance(value, list):
+        return list(map(_drop_free_text, value))
+    if not isinstance(value, dict):
+        return value
+    kept = {name: _drop_free_text(inner) for name, inner in value.items() if name not in _FREE_TEXT}
+    if "uri" in kept:
+        origin = re.match(r"(\w+://)(?:[^/]*@)?([^/?#]*)", kept["uri"])
+        kept["uri"] = f"{origin[1]}{origin[2]}/…" if origin else "…"
+    return kept
 
 
 def _interleave_apps(tasks: list[KnownTask]) -> list[KnownTask]:

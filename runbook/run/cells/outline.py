@@ -10,6 +10,7 @@ import json
 import os
 import pkgutil
 import sys
+from annotationlib import Format
 from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
@@ -135,7 +136,9 @@ def _build_numbering(method: Callable[..., Any]) -> Callable[[ast.Call], str | N
             return number
         try:
             keywords = {keyword.arg: value(keyword.value) for keyword in call.keywords if keyword.arg}
-            bound = inspect.signature(method).bind(None, *map(value, call.args), **keywords)
+            bound = inspect.signature(method, annotation_format=Format.FORWARDREF).bind(
+                None, *map(value, call.args), **keywords
+            )
             bound.apply_defaults()
             return str(number(**dict(list(bound.arguments.items())[1:])))
         except RunbookError, OSError, LookupError, TypeError, ValueError:  # known only when the notebook runs

@@ -5,6 +5,7 @@ start and end, shows its progress, and adds a diagnosis to a failure.
 """
 
 import inspect
+from annotationlib import Format
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial, update_wrapper
 from typing import Any
@@ -30,7 +31,7 @@ class SectionMethod:
 
     def __init__(self, method: Callable[..., Any], number: str | Callable[..., str], title: str) -> None:
         self._method = method
-        self._signature = inspect.signature(method)
+        self._signature = inspect.signature(method, annotation_format=Format.FORWARDREF)
         self._number = number
         self._title = title
 

@@ -24,8 +24,16 @@ def test_scripts_share_a_shell_but_no_state(server: SshServer, session: SshSessi
 
 def test_other_scripts_and_those_with_the_lock_have_their_own_shell(session: SshSession) -> None:
     kept = read(session, "echo $$").out
-    assert kept not in (ask(session, "echo $$").out, read(session, "echo $$", exclusive=True).out)
-    assert read(session, "echo $$").out == kept
+    assert ask(session, "echo $$").out != kept == read(session, "echo $$").out
+    assert read(session, "echo $$", exclusive=True).out != kept
+
+
+def test_a_reading_after_a_change_sees_what_a_new_login_sees(server: SshServer, session: SshSession) -> None:
+    server.faults.login_shell = ". ./profile; exec /bin/sh -s"
+    (server.home / "profile").write_text("export SHOP=old")
+    assert read(session, "echo $SHOP").out == "old\n"
+    read(session, "echo export SHOP=new > profile", exclusive=True)
+    assert read(session, "echo $SHOP").out == "new\n"
 
 
 def test_the_shell_ends_with_the_session(server: SshServer, session: SshSession) -> None:
@@ -72,9 +80,10 @@ def test_a_script_beside_a_transfer_first_opens_a_channel(session: SshSession) -
         assert read(session, "echo $$").out != kept
 
 
-def test_a_forced_command_may_wait_for_the_whole_script(
-    server: SshServer, session: SshSession, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("command", ["cat > audited; exec sh audited", "/bin/sh -s | sed ''"])
+def test_a_forced_command_may_hold_back_the_script_or_its_output(
+    server: SshServer, session: SshSession, command: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("runbook.hosts.ssh.session.SLOWEST_SHELL", 0)
-    server.faults.login_shell = "cat > audited; exec sh audited"
+    monkeypatch.setattr("runbook.hosts.ssh.session.SLOWEST_SHELL", 0.2)
+    server.faults.login_shell = command
     assert [read(session).out, read(session).out] == ["out\n"] * 2

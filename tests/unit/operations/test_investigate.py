@@ -290,16 +290,18 @@ def test_the_notebook_shows_and_records_a_failure_with_both_logs(cluster: Incide
     assert "tiger-9" not in journal
 
 
-@pytest.mark.parametrize("is_uri_secret", [False, True])
-def test_the_definition_has_no_free_text_and_no_declared_secret(cluster: IncidentCluster, is_uri_secret: bool) -> None:
-    uri = "http://files/otter-3.tgz"
+def test_the_definition_has_no_free_text(cluster: IncidentCluster) -> None:
+    uri = "http://ann:otter-2@files:81/otter-3.tgz"
     app = {**cluster.app, "cmd": "run otter-5", "mem": 32, "constraints": [], "uris": [uri], "fetch": [{"uri": uri}]}
+    app["healthChecks"] = [{"protocol": "COMMAND", "command": {"value": "check otter-6"}}]
+    app["portDefinitions"] = [{"port": 80, "labels": {"users": "otter-7"}}]
     cluster.answers["marathon"]["/v2/apps/hello"] = {"app": app}
-    if is_uri_secret:
-        with Path("site.yml").open("a") as file:
-            file.write("apps: {hello: {cmd: run, uris: [{secret: 'env:UNSET_URI'}]}}\n")
-    shown = dict(Investigate.open("site.yml", app="hello").show_definition().frame.to_numpy())
-    assert shown == {"mem": "32"} | ({} if is_uri_secret else {"fetch": json.dumps(app["fetch"])})
+    assert dict(Investigate.open("site.yml", app="hello").show_definition().frame.to_numpy()) == {
+        "fetch": '[{"uri": "http://files:81/…"}]',
+        "healthChecks": '[{"protocol": "COMMAND"}]',
+        "mem": "32",
+        "portDefinitions": '[{"port": 80}]',
+    }
 
 
 def test_the_notebook_shows_an_app_that_never_had_a_task(cluster: IncidentCluster) -> None:

@@ -180,7 +180,7 @@ def last_failure(cluster: ExaminedCluster, app: MarathonApp, delay: float, *, re
             (log_dir,) = directories(site, SLAVE, "log_dir").on(host)
             if log := host.value(LogEnd(f"{log_dir}/{site.mesos.slave_program}.INFO", 262_144)):
                 logs += (line for line in log.lines if failure["taskId"] in line)
-            slave_id = failure.get("slaveId", "")
+            slave_id = failure.get("slaveId") or ""  # Marathon may write null
             if output := read_output(site, host, failure["taskId"], "stderr", 8192, slave_id=slave_id):
                 stderr = output.mask(_list_failed_secrets(cluster, app)) if output.unmasked else ()
                 logs += _find_oom_kills(host, slave_id, output.run) if app.image else ()
