@@ -29,6 +29,7 @@ from runbook.records import journal, record
 from runbook.records.journal import Entry
 from runbook.records.verification import verify
 from runbook.run import chapter
+from runbook.run.chapter import section
 from runbook.run.locks.holder import Holder
 from runbook.run.locks.lock import SiteLock
 from runbook.run.locks.lock_files import holder_of

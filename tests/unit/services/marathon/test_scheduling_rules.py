@@ -596,6 +596,16 @@ def test_a_failure_is_explained_by_its_sandbox(
     assert evidence in finding.evidence
 
 
+def test_a_failure_without_the_id_of_its_slave_is_explained_too() -> None:
+    host = install_mesos(running_docker(), "mesos-slave", {"work_dir": "/w"})
+    host.write("/w/slaves/S/frameworks/F/executors/hello.9/runs/run/stderr", "")
+    host.given[LogEnd] = lambda fact: LogLines(("no app.conf",))
+    app = failing("Command exited with status 1")
+    app["lastTaskFailure"] = {**app["lastTaskFailure"], "slaveId": None}
+    (finding,) = model(three(), [app], queue(30), node2=host).found(app_rules.failing)
+    assert "no app.conf" in finding.evidence
+
+
 def test_the_quoted_output_of_a_task_lacks_the_secrets_of_its_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     host = install_mesos(running_docker(), "mesos-slave", {"work_dir": "/w"})
     host.write("/w/slaves/S/frameworks/F/executors/hello.9/runs/run/stderr", "")
