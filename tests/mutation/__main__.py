@@ -119,6 +119,7 @@ def main() -> int:
     files = [str(file) for pattern in TESTS for file in sorted(CHECKOUT.glob(pattern))]
     with tempfile.TemporaryDirectory(prefix="mutation-") as directory:
         arguments = ["-qq", "--tb=line", "--timeout=0", f"--basetemp={directory}/tests", "-p", "no:cacheprovider"]
+        arguments += ["-W", "ignore:This process:DeprecationWarning"]  # a fork beside the idle threads of numpy
         status = pytest.main([*arguments, "-m", "not integration and not long and not lock", *files], [judge])
     if judge.verdicts.total() < len(drawn):
         return status or 1

@@ -55,7 +55,7 @@ def measure(items: Sequence[pytest.Item], paths: Iterable[str]) -> dict[str, dic
     def work(sender: Connection) -> None:
         coverage = Coverage(data_file=None, config_file=False, include=[str(CHECKOUT / path) for path in paths])
         coverage.set_option("run:disable_warnings", ["no-data-collected"])
-        coverage.set_option("run:core", "ctrace")  # the default of Python 3.14 has no contexts
+        coverage.set_option("run:core", "ctrace")  # the default core has no contexts
         coverage.start()
         tests, started = {}, time.monotonic()
         for item, passed in zip(items, _outcomes(items, lambda i: coverage.switch_context(i.nodeid)), strict=True):
