@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
-from tests.support.browser.jupyterlab import JupyterLab, run_all
+from tests.support.browser.jupyterlab import JupyterLab, choose, run_all
 
 pytestmark = pytest.mark.browser
 
@@ -45,8 +45,7 @@ def run_to_gate(page: Page) -> Page:
     if running.count():
         interrupt(page)
         expect(running).to_have_count(0)
-    page.get_by_role("menuitem", name="Edit", exact=True).click()
-    page.get_by_role("menuitem", name="Clear Outputs of All Cells").click()
+    choose(page, "Edit", "Clear Outputs of All Cells")
     expect(page.locator(".jp-OutputArea-output")).to_have_count(0)
     run_all(page)
     page.get_by_role("button", name="Approve", exact=True).wait_for()
@@ -54,8 +53,7 @@ def run_to_gate(page: Page) -> Page:
 
 
 def interrupt(page: Page) -> None:
-    page.get_by_role("menuitem", name="Kernel", exact=True).click()
-    page.get_by_role("menuitem", name="Interrupt Kernel").click()
+    choose(page, "Kernel", "Interrupt Kernel")
 
 
 def output(page: Page, cell: int) -> Locator:
@@ -99,8 +97,7 @@ def test_reloaded_page_says_how_to_be_asked_again(jupyterlab: JupyterLab, browse
     with jupyterlab.open(browser, "reloaded.ipynb") as page:
         run_to_gate(page)
         with page.expect_response(lambda response: response.request.method == "PUT" and "/contents/" in response.url):
-            page.get_by_role("menuitem", name="File", exact=True).click()
-            page.get_by_role("menuitem", name="Save All").click()
+            choose(page, "File", "Save All")
         page.on("dialog", lambda dialog: dialog.accept())
         page.reload()
         hint = page.get_by_text("No buttons, as after a reload")

@@ -11,7 +11,7 @@ import rehearsal as labs
 from runbook.engine.outcomes import Outcome
 from runbook.records import record
 from runbook.records.verification import verify
-from tests.support.browser.jupyterlab import PATIENCE, run_all
+from tests.support.browser.jupyterlab import PATIENCE, choose, run_all
 from tests.support.running.open_site import OpenSite, opened
 
 pytestmark = [pytest.mark.browser, pytest.mark.lab]
@@ -70,8 +70,7 @@ def test_a_chapter_is_run_from_the_start_page(site: OpenSite, browser: Browser, 
     row = page.locator(".runbook-workspace tr", has_text="1 · ZooKeeper")
     expect(row).to_contain_text("plan")
     expect(row).not_to_contain_text("not run")
-    page.get_by_role("menuitem", name="File", exact=True).click()
-    page.get_by_role("menuitem", name="Save All").click()
+    choose(page, "File", "Save All")
     expect(page.locator(".lm-TabBar-tab.jp-mod-dirty")).to_have_count(0)
     page.close()
 

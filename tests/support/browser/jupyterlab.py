@@ -88,6 +88,12 @@ class JupyterLab:
         return page
 
 
+def choose(page: Page, menu: str, entry: str) -> None:
+    """Click an entry of a menu, by its label: its role varies."""
+    page.get_by_role("menuitem", name=menu, exact=True).click()
+    page.locator(".lm-Menu-itemLabel").get_by_text(entry, exact=True).click()
+
+
 def run_all(page: Page) -> None:
     """Run the cells of the visible notebook, one after the other.
 
@@ -96,8 +102,7 @@ def run_all(page: Page) -> None:
     prompt = page.locator(".jp-NotebookPanel:visible .jp-CodeCell .jp-InputPrompt").first
 
     def is_started() -> bool:
-        page.get_by_role("menuitem", name="Run", exact=True).click()
-        page.get_by_role("menuitem", name="Run All Cells", exact=True).click()
+        choose(page, "Run", "Run All Cells")
         try:
             expect(prompt).not_to_have_text("[ ]:", timeout=10_000)
         except AssertionError:
