@@ -17,8 +17,8 @@ from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql import steps as mysql
 from runbook.site import Site
-from runbook.site.mysql_additions import SECRETS
 from runbook.site.mysql_definition import DATA, PASSWORD, ROOT_PASSWORD
+from runbook.site.secret_files import MOUNT
 from tests.support.lab.chapters import Operate
 from tests.support.programs import conda_forge
 
@@ -78,7 +78,7 @@ def test_exported_apps_answer_as_before(
     directory = tmp_path / "export"
     directory.mkdir()
     like_a_slave = lab.engine.client.containers.get(lab.nodes[0].container).image.tags[0]  # hello needs their `nc`
-    decisions = {"base_image": like_a_slave, "apps": {"/mysql": {"may_be_empty": [DATA, SECRETS]}}}
+    decisions = {"base_image": like_a_slave, "apps": {"/mysql": {"may_be_empty": [DATA, MOUNT]}}}
     (directory / "decisions.yml").write_text(json.dumps(decisions))
     assert operate("export_apps", mode="plan", target="compose", to=str(directory)).outcome == "ok"
     assert not [path for path in directory.rglob("*") if path.is_file() and TOKEN in path.read_text()]
@@ -86,7 +86,7 @@ def test_exported_apps_answer_as_before(
     host = mysql.data_host(site).address
     assert ([host], site.mysql.volume) in [(move["hosts"], move["path"]) for move in apps["/mysql"]["data"]]
 
-    (directory / "override.yaml").write_text(OVERRIDE.format(data=DATA, secrets=SECRETS))
+    (directory / "override.yaml").write_text(OVERRIDE.format(data=DATA, secrets=MOUNT))
     for name in ("data", "secrets"):
         (directory / name).mkdir()
     for name in (ROOT_PASSWORD, PASSWORD):
