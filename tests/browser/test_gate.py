@@ -5,7 +5,8 @@ from collections.abc import Iterator
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
-from tests.support.browser.jupyterlab import JupyterLab, choose, run_all
+from runbook.run.workspace.settings import DEFAULTS
+from tests.support.browser.jupyterlab import KERNELS, JupyterLab, choose, run_all
 
 pytestmark = pytest.mark.browser
 
@@ -24,7 +25,6 @@ answer = Approval().ask("restart-docker", "restart docker on node1", evidence)
 print("approved by", answer.how)
 """
 SHOW = "print([(event['name'], event['answer'], event['how']) for event in emitted if event['event'] == 'gate'])"
-KERNELS = "@jupyterlab/apputils-extension:kernels-settings"
 
 
 @pytest.fixture(scope="module")
@@ -114,13 +114,13 @@ def test_reloaded_page_says_how_to_be_asked_again(jupyterlab: JupyterLab, browse
 
 @pytest.fixture(scope="module")
 def without_subshells(jupyterlab: JupyterLab, browser: Browser) -> Iterator[Page]:
-    """The notebook in a frontend that sends the messages of widgets to the main shell."""
+    """The notebook in a JupyterLab with its default settings, which sends the messages of widgets to the main shell."""
     jupyterlab.write("typed.ipynb", [SETUP + SHORT_DEADLINE, ASK, SHOW])
-    jupyterlab.configure(KERNELS, commsOverSubshells="disabled")
+    jupyterlab.configure(KERNELS)
     try:
         page = jupyterlab.open(browser, "typed.ipynb")
     finally:
-        jupyterlab.configure(KERNELS)
+        jupyterlab.configure(KERNELS, **DEFAULTS[KERNELS])
     with page:
         yield page
 

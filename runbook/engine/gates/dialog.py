@@ -1,7 +1,7 @@
 """The dialog of a gate in JupyterLab: what would happen and to whom, a reason, and two buttons.
 
-The cell is still running when a button is pressed. JupyterLab therefore sends the message to a subshell of the Jupyter
-kernel, which can process it while the cell waits (JupyterLab 4.4, ipykernel 7, Jupyter's messaging protocol 5.5).
+The cell is still running when a button is pressed. Only a subshell of the Jupyter kernel can process that message
+(Jupyter's messaging protocol 5.5). `runbook open` turns on JupyterLab's setting for that, which is off by default.
 Without subshells the answer is typed, because standard input has a channel of its own.
 
 After the answer, static HTML replaces the dialog, so that the saved notebook shows it without the widget.

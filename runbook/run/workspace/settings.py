@@ -15,6 +15,7 @@ from runbook.secrets import redact_data
 from runbook.site import settings
 
 DEFAULTS: Mapping[str, Mapping[str, Any]] = {
+    "@jupyterlab/apputils-extension:kernels-settings": {"commsOverSubshells": "perCommTarget"},  # a gate's buttons
     "@jupyterlab/apputils-extension:notification": {"fetchNews": "false", "checkForUpdates": False},
     "@jupyterlab/application-extension:shell": {
         "layout": {"single": {}, "multiple": {"Table of Contents": {"area": "right"}}}

@@ -19,11 +19,15 @@ from nbformat.v4 import new_code_cell, new_notebook
 from playwright.sync_api import Browser, Page, expect, sync_playwright
 
 from rehearsal.waiting import until
+from runbook.run.workspace.settings import DEFAULTS
 from tests.support.running.console_server import free_port
 
 PATIENCE = 300_000
 """Milliseconds. Waits end as soon as their condition holds, so that only a fault takes as long."""
 expect.set_options(timeout=PATIENCE)
+
+KERNELS = "@jupyterlab/apputils-extension:kernels-settings"
+"""The plugin that decides whether widgets work while a cell runs. The tests set it as `runbook open` does."""
 
 CHROMIUM = (
     "--headless",
@@ -146,6 +150,7 @@ def running(directory: Path, **environment: str) -> Iterator[JupyterLab]:
     try:
         lab = JupyterLab(_address(server, log), token, directory / "notebooks", directory / "settings")
         lab.configure("@jupyterlab/apputils-extension:notification", fetchNews="false", checkForUpdates=False)
+        lab.configure(KERNELS, **DEFAULTS[KERNELS])
         yield lab
     finally:
         server.terminate()
