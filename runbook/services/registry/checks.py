@@ -303,7 +303,8 @@ def round_trip(hosts: Hosts) -> CheckOutcome:
         return CheckOutcome(False, "`plan` does not push or pull images", evaluated=False)
     tag = round_trip_image(hosts.site)
     if tag is None and hosts.site.images:
-        return CheckOutcome.not_evaluated("no image of the parameters has an archive: nothing is pushed")
+        remedy = "supply one, or turn off improvements.drills"
+        return CheckOutcome.not_evaluated(f"no image of the parameters has an archive, so nothing is pushed: {remedy}")
     if tag is None:
         return _NO_IMAGE
     name = name_in_registry(hosts.site.registry_address or "", tag)

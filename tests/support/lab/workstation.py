@@ -60,7 +60,7 @@ class Workstation:
         (self.directory / f"{name}.yml").write_text(yaml.safe_dump(parameters, sort_keys=False))
         return f"{name}.yml"
 
-    def apply_line(self, field: str, value: object, chapters: str) -> Journal:
+    def apply_line(self, field: str, value: object, chapters: str, status: int = 0) -> Journal:
         """Give a dotted field of `shop.yml` another value, and apply the plan of these chapters."""
         file = self.directory / "shop.yml"
         section = parameters = yaml.safe_load(file.read_text())
@@ -70,7 +70,8 @@ class Workstation:
         section[name] = value
         file.write_text(yaml.safe_dump(parameters, sort_keys=False))
         plan = self.record(f"plan-{name}-{value}", "plan", file, "--chapters", chapters)
-        return Journal.of(self.record(f"apply-{name}-{value}", "apply", file, "--chapters", chapters, "--plan", plan))
+        words = ("apply", file, "--chapters", chapters, "--plan", plan)
+        return Journal.of(self.record(f"apply-{name}-{value}", *words, statuses=(status,)))
 
 
 def assert_idle(record: Path) -> None:
