@@ -13,7 +13,7 @@ Sources: Marathon's 'Task Environment Variables' (MESOS_TASK_ID) and task ids; p
 (tests/payloads).
 """
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 import pandas as pd
@@ -223,6 +223,7 @@ class LostTask:
     host: str
     at: float | None = None
     """When the task was lost, in seconds since 1970; None while it is still listed as running."""
+    started: float | None = None
     replacement: MarathonTask | None = None
 
 
@@ -263,7 +264,7 @@ class HostLosses:
         known_names = host_names(site, registrations.cluster)
         names |= {task.host: known_names[task.host] for task in listed if task.host in known_names}
         losses = _find_lost_tasks(registrations.cluster, names, list(apps), listed, lost)
-        return cls(lost, tuple(_match_replacements(losses, listed)), names)
+        return cls(lost, tuple(_match_replacements(_drop_superseded(losses), listed)), names)
 
     def outcome(self) -> CheckOutcome:
         """Check that no host is lost (4.3). Otherwise the outcome's table shows where its tasks run now."""
@@ -340,8 +341,20 @@ def _find_lost_in_mesos(
             (host,) = lost  # the only slave that Mesos can have forgotten
         if host is not None and host in lost:
             lost_at = (task.ended or 0.0) if is_gone else None
-            losses[task.id] = LostTask(app, task.id, host, lost_at)
+            losses[task.id] = LostTask(app, task.id, host, lost_at, task.started)
     return losses
+
+
+def _drop_superseded(lost: Sequence[LostTask]) -> Iterator[LostTask]:
+    """Yield the losses, except those whose replacement was lost in turn: they would claim that one's replacement."""
+    successors = list(lost)
+    for loss in lost:
+        later = (task for task in successors if task.app == loss.app and task.at != loss.at)
+        successor = next((task for task in later if loss.at and task.started and task.started > loss.at), None)
+        if successor is None:
+            yield loss
+        else:
+            successors.remove(successor)
 
 
 def _match_replacements(lost: Iterable[LostTask], tasks: Iterable[MarathonTask]) -> Iterator[LostTask]:

@@ -204,6 +204,15 @@ def test_a_lost_host_is_named_with_the_replacements_of_its_tasks() -> None:
     ]
 
 
+def test_an_earlier_loss_does_not_claim_the_replacement_of_its_lost_successor() -> None:
+    earlier = in_mesos(1, "node3", "TASK_LOST")
+    for status in earlier["statuses"]:
+        status["timestamp"] -= 60
+    found = registrations(("node1", "node2"), [earlier, in_mesos(2, "node3", "TASK_LOST")])
+    table = losses(found, [running(3, "node1", AFTER)]).table()
+    assert table[["task", "task there"]].values.tolist() == [[name(2), name(3)]]
+
+
 def test_a_task_that_is_lost_itself_is_no_replacement() -> None:
     """Marathon 1.1.2 to 1.3 still list it."""
     found = registrations(("node1", "node2"), [in_mesos(1, "node3", "TASK_LOST")])
