@@ -72,7 +72,8 @@ def test_only_the_drills_are_left_to_switch_on(
     assert [name for name, is_on in adoption.site.improvements if not is_on] == ["drills"]
     traces = Traces.read(lab, ask)
     applied = workstation.apply_line("improvements.drills", True, "4-7", status=1)
-    assert applied.outcome == "incomplete"  # the registry's drill needs an archive, and an adopted site has none
+    # The registry's drill needs an archive, and an adopted site has none.
+    assert applied.having("chapter_finished")[-1]["outcome"] == "incomplete"
     assert any("nothing is pushed" in check["evidence"] for check in applied.having("check"))
     now = Traces.read(lab, ask).since(traces)
     assert (now.files, now.processes) == ({}, {})

@@ -2,6 +2,7 @@
 
 import inspect
 import re
+from annotationlib import Format
 from collections.abc import Callable, Iterator
 from itertools import pairwise
 from pathlib import Path
@@ -70,7 +71,7 @@ def test_marks_name_gates_that_exist(path: Path) -> None:
 def test_names_agree_with_the_marks(path: Path) -> None:
     for method, mark in sections(path):
         name = method.__name__
-        result = inspect.signature(method).return_annotation
+        result = inspect.signature(method, annotation_format=Format.STRING).return_annotation
         if name.startswith("show_"):
             assert mark.startswith(READS), name
             assert not JUDGES.search(inspect.getsource(method)), name

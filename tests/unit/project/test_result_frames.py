@@ -2,6 +2,7 @@
 
 import inspect
 import re
+from annotationlib import Format
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -49,7 +50,9 @@ def returned() -> Iterator[str]:
     """Yield the names of the types that the sections of all chapters and operations declare as their results."""
     for name in chapters.__all__:
         for _, method in inspect.getmembers(getattr(chapters, name), lambda member: hasattr(member, ATTRIBUTE)):
-            yield from re.findall(r"[A-Z]\w+", inspect.signature(method).return_annotation)
+            yield from re.findall(
+                r"[A-Z]\w+", inspect.signature(method, annotation_format=Format.STRING).return_annotation
+            )
 
 
 def test_every_type_of_result_has_a_frame() -> None:
