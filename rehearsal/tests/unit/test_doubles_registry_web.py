@@ -12,6 +12,7 @@ from pathlib import Path
 from urllib.parse import quote
 
 import pytest
+from rehearsal_support.daemons import free_port
 
 from rehearsal.doubles.common import http
 from rehearsal.doubles.common.http import Request, Response
@@ -165,8 +166,7 @@ def test_a_page_lists_100_repositories_and_links_the_next(monkeypatch: pytest.Mo
 def test_an_unreachable_registry_is_reported_as_by_the_generation(
     capsys: pytest.CaptureFixture[str], generation: str, status: int
 ) -> None:
-    with registry_at(Registry({}).answer) as closed:
-        port = closed.server_port
+    port = free_port()  # not one that the kernel may give to the UI itself
     variables = {
         "REGISTRY_HOST": "127.0.0.1",
         "REGISTRY_PORT": str(port),
