@@ -103,12 +103,13 @@ def run_all(page: Page) -> None:
 
     JupyterLab drops the request if the notebook was opened just before and is still connecting to its kernel.
     """
-    prompt = page.locator(".jp-NotebookPanel:visible .jp-CodeCell .jp-InputPrompt").first
+    # Any cell: JupyterLab does not update the prompts of those that are out of view.
+    started = page.locator(".jp-NotebookPanel:visible .jp-CodeCell .jp-InputPrompt", has_text=re.compile(r"[\d*]"))
 
     def is_started() -> bool:
         choose(page, "Run", "Run All Cells")
         try:
-            expect(prompt).not_to_have_text("[ ]:", timeout=10_000)
+            expect(started.first).to_be_attached(timeout=10_000)
         except AssertionError:
             return False
         return True
