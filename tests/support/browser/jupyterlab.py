@@ -29,6 +29,9 @@ expect.set_options(timeout=PATIENCE)
 KERNELS = "@jupyterlab/apputils-extension:kernels-settings"
 """The plugin that decides whether widgets work while a cell runs. The tests set it as `runbook open` does."""
 
+FRONT = ".jp-NotebookPanel:visible:not([aria-hidden=true])"
+"""Selects the notebook in front. One in another tab keeps its size, so Playwright counts it as visible."""
+
 CHROMIUM = (
     "--headless",
     "--no-sandbox",
@@ -103,13 +106,12 @@ def run_all(page: Page) -> None:
 
     JupyterLab drops the request if the notebook was opened just before and is still connecting to its kernel.
     """
-    # Any cell: JupyterLab does not update the prompts of those that are out of view.
-    started = page.locator(".jp-NotebookPanel:visible .jp-CodeCell .jp-InputPrompt", has_text=re.compile(r"[\d*]"))
+    prompt = page.locator(f"{FRONT} .jp-CodeCell .jp-InputPrompt").first
 
     def is_started() -> bool:
         choose(page, "Run", "Run All Cells")
         try:
-            expect(started.first).to_be_attached(timeout=10_000)
+            expect(prompt).not_to_have_text("[ ]:", timeout=10_000)
         except AssertionError:
             return False
         return True
