@@ -11,7 +11,7 @@ import rehearsal as labs
 from runbook.engine.outcomes import Outcome
 from runbook.records import record
 from runbook.records.verification import verify
-from tests.support.browser.jupyterlab import FRONT, PATIENCE, choose, run_all
+from tests.support.browser.jupyterlab import PATIENCE, choose, run_all
 from tests.support.running.open_site import OpenSite, opened
 
 pytestmark = [pytest.mark.browser, pytest.mark.lab]
@@ -58,7 +58,8 @@ def test_a_chapter_is_run_from_the_start_page(site: OpenSite, browser: Browser, 
     # The second chapter before the first one: a note, and then it runs.
     start.get_by_role("link", name="1 · ZooKeeper").click()
     page.get_by_text("01_zookeeper.ipynb").last.wait_for()
-    notebook = page.locator(FRONT)
+    notebook = page.get_by_role("tabpanel", name="01_zookeeper.ipynb")
+    notebook.wait_for()
     page.get_by_text("Python 3 (ipykernel) | Idle").wait_for()
     run_all(page)
     expect(notebook).to_contain_text("not passed in this record: 0 · Overview")

@@ -29,9 +29,6 @@ expect.set_options(timeout=PATIENCE)
 KERNELS = "@jupyterlab/apputils-extension:kernels-settings"
 """The plugin that decides whether widgets work while a cell runs. The tests set it as `runbook open` does."""
 
-FRONT = ".jp-NotebookPanel:visible:not([aria-hidden=true])"
-"""Selects the notebook in front. One in another tab keeps its size, so Playwright counts it as visible."""
-
 CHROMIUM = (
     "--headless",
     "--no-sandbox",
@@ -106,10 +103,12 @@ def run_all(page: Page) -> None:
 
     JupyterLab drops the request if the notebook was opened just before and is still connecting to its kernel.
     """
-    prompt = page.locator(f"{FRONT} .jp-CodeCell .jp-InputPrompt").first
 
     def is_started() -> bool:
         choose(page, "Run", "Run All Cells")
+        # A notebook in another tab keeps its size, so Playwright counts it as visible.
+        tab = page.locator("#jp-main-dock-panel .lm-TabBar-tab.lm-mod-current").get_attribute("id")
+        prompt = page.locator(f'.jp-NotebookPanel[aria-labelledby="{tab}"] .jp-CodeCell .jp-InputPrompt').first
         try:
             expect(prompt).not_to_have_text("[ ]:", timeout=10_000)
         except AssertionError:
