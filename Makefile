@@ -66,7 +66,7 @@ help: ## show this list
 environment: $(VENV)/.ready ## the Python environment in .venv, exactly as in requirements.lock
 
 $(VENV)/.ready: requirements.lock pyproject.toml rehearsal/pyproject.toml
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 15))' || { \
+	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < tuple(map(int, "$(OLDEST)".split("."))))' || { \
 		echo "runbook needs Python $(OLDEST) or later, and $(PYTHON) is $$($(PYTHON) -V 2>&1): name another with PYTHON=" >&2; exit 1; }
 	@$(PYTHON) -c 'import ensurepip' 2>/dev/null || { \
 		if [ "$$(id -u)" = 0 ] && command -v apt-get >/dev/null; then apt-get -qq update; \

@@ -92,7 +92,8 @@ def test_make_prefers_the_supported_python_to_the_systems(tmp_path: Path, instal
 
 CI_TARGETS = """\
 quick-programs environment:
-	@mkdir -p .venv; echo installed > .venv/file
+	@mkdir -p .venv ../python/bin; echo installed > ../python/bin/file
+	@ln -s "$$HOME/python/bin/file" .venv/file; echo "home = $$HOME/python/bin" > .venv/pyvenv.cfg
 test:
 	@echo $@ $$(id -un) $$(cat "$(CURDIR)/.venv/file") $(PYTEST_FLAGS)
 	@git ls-files --error-unmatch Makefile >/dev/null; touch left $$HOME/left; exit $$(cat status)
@@ -104,6 +105,7 @@ test-integration:
 @needs_root
 @pytest.mark.parametrize(("status", "following"), [(0, ["test-integration root"]), (1, [])])
 def test_ci_runs_the_quick_tests_without_root(tmp_path: Path, status: int, following: list[str]) -> None:
+    """The clone, and the Python to which its .venv links, lie in a directory that only root may enter."""
     clone = tmp_path / "only for root" / "clone"
     shutil.copytree(ROOT / ".ci", clone / ".ci")
     clone.parent.chmod(0o700)
