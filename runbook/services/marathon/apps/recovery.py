@@ -13,8 +13,9 @@ Sources: Marathon's 'Task Environment Variables' (MESOS_TASK_ID) and task ids; p
 (tests/payloads).
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from operator import itemgetter
 
 import pandas as pd
 
@@ -264,7 +265,7 @@ class HostLosses:
         known_names = host_names(site, registrations.cluster)
         names |= {task.host: known_names[task.host] for task in listed if task.host in known_names}
         losses = _find_lost_tasks(registrations.cluster, names, list(apps), listed, lost)
-        return cls(lost, tuple(_match_replacements(_drop_superseded(losses), listed)), names)
+        return cls(lost, _match_replacements(losses, listed), names)
 
     def outcome(self) -> CheckOutcome:
         """Check that no host is lost (4.3). Otherwise the outcome's table shows where its tasks run now."""
@@ -320,7 +321,7 @@ def _find_lost_tasks(
     for listed in tasks:  # a newly elected master does not list them until the slave returns
         host = names.get(listed.host, listed.host)
         if host in lost:
-            losses.setdefault(listed.id, LostTask(listed.app, listed.id, host))
+            losses.setdefault(listed.id, LostTask(listed.app, listed.id, host, started=seconds(listed.started_at)))
     return sorted(losses.values(), key=lambda task: task.at or float("inf"))
 
 
@@ -345,34 +346,27 @@ def _find_lost_in_mesos(
     return losses
 
 
-def _drop_superseded(lost: Sequence[LostTask]) -> Iterator[LostTask]:
-    """Yield the losses, except those whose replacement was lost in turn: they would claim that one's replacement."""
-    successors = list(lost)
-    for loss in lost:
-        later = (task for task in successors if task.app == loss.app and task.at != loss.at)
-        successor = next((task for task in later if loss.at and task.started and task.started > loss.at), None)
-        if successor is None:
-            yield loss
-        else:
-            successors.remove(successor)
+def _match_replacements(lost: Sequence[LostTask], tasks: Iterable[MarathonTask]) -> tuple[LostTask, ...]:
+    """Return the losses with their replacements, except those whose replacement was lost in turn.
 
-
-def _match_replacements(lost: Iterable[LostTask], tasks: Iterable[MarathonTask]) -> Iterator[LostTask]:
-    """Yield each lost task with its replacement, if there is one.
-
-    The replacement is the app's first task started after the loss, unless that already replaces another lost task.
+    A loss is replaced by the app's first task that began after it and replaces no other. The latest loss chooses first,
+    because the replacement of an earlier one may have ended since.
     """
-    started = sorted((task for task in tasks if task.is_instance), key=lambda task: seconds(task.staged_at) or 0.0)
-    for loss in lost:
-        candidates = (
-            task
-            for task in started
-            if loss.at is not None
-            and task.app == loss.app
-            and task.id != loss.id
-            and (seconds(task.staged_at) or 0.0) >= loss.at - SKEW
-        )
-        replacement = next(candidates, None)
-        if replacement is not None:
-            started.remove(replacement)
-        yield replace(loss, replacement=replacement)
+    losses = {loss.id: loss for loss in lost}
+    began: list[tuple[float, LostTask | MarathonTask]] = [(loss.started, loss) for loss in lost if loss.started]
+    for task in tasks:
+        if task.is_instance and task.id not in losses:
+            began.append(((seconds(task.staged_at) or 0.0) + SKEW, task))
+    began.sort(key=itemgetter(0))
+    for loss in sorted(lost, key=lambda loss: loss.at or 0.0, reverse=True):
+        if not loss.at:
+            continue
+        for index, (time, successor) in enumerate(began):
+            if time > loss.at and successor.app == loss.app and successor is not loss:
+                del began[index]
+                if isinstance(successor, LostTask):
+                    del losses[loss.id]
+                else:
+                    losses[loss.id] = replace(loss, replacement=successor)
+                break
+    return tuple(losses.values())

@@ -213,6 +213,22 @@ def test_an_earlier_loss_does_not_claim_the_replacement_of_its_lost_successor() 
     assert table[["task", "task there"]].values.tolist() == [[name(2), name(3)]]
 
 
+def test_an_earlier_loss_whose_replacement_has_ended_does_not_claim_that_of_a_later_loss() -> None:
+    earlier, ended = in_mesos(1, "node2", "TASK_LOST"), in_mesos(3, "node1", "TASK_FINISHED")
+    later = in_mesos(2, "node3", "TASK_LOST")
+    for mesos_task, times in ((earlier, (-900, -600)), (ended, (-598, -300)), (later, (-900, 0))):
+        for status, time in zip(mesos_task["statuses"], times, strict=True):
+            status["timestamp"] = LOST_AT + time
+    table = losses(registrations(("node1",), [earlier, ended, later]), [running(4, "node1", AFTER)]).table()
+    assert table[["task", "task there"]].values.tolist() == [[name(1), ""], [name(2), name(4)]]
+
+
+def test_a_task_that_only_marathon_still_lists_on_a_lost_host_is_no_replacement() -> None:
+    found = registrations(("node1",), [in_mesos(1, "node3", "TASK_LOST")])
+    table = losses(found, [running(2, "node2", AFTER)]).table()
+    assert table[["task", "is on"]].values.tolist() == [[name(2), "– still listed there"]]
+
+
 def test_a_task_that_is_lost_itself_is_no_replacement() -> None:
     """Marathon 1.1.2 to 1.3 still list it."""
     found = registrations(("node1", "node2"), [in_mesos(1, "node3", "TASK_LOST")])
