@@ -210,7 +210,6 @@ DAEMON_ROLES = tuple(role for role, facts in ROLES.items() if facts.daemon)
 
 
 def daemon_class(role: Role) -> type[Daemon]:
-    """Import and return the class of one of the `DAEMON_ROLES`."""
     return ROLES[role].import_daemon()
 
 

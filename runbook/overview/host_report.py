@@ -161,7 +161,6 @@ def docker_rivals(site: Site) -> list[InstalledPackage]:
 
 
 def zookeeper_script(site: Site) -> PathStatus:
-    """Return the fact of zkServer.sh."""
     return PathStatus(f"{site.zookeeper.home}/bin/zkServer.sh")
 
 

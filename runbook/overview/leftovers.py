@@ -59,7 +59,6 @@ class ManualLeftover:
 
 
 def table(site: Site, hosts: Hosts) -> Table:
-    """Return the leftovers of each host."""
     rows = []
     for name, items in ask(site, hosts).items():
         for item in items:

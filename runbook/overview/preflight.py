@@ -50,7 +50,6 @@ class Preflight:
         return not self.having(Severity.PROBLEM)
 
     def having(self, severity: Severity) -> tuple[Finding, ...]:
-        """Return the findings of a severity."""
         findings = itertools.chain.from_iterable(self.checks.values())
         return tuple(finding for finding in findings if finding.severity is severity)
 

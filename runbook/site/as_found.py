@@ -95,7 +95,6 @@ They accept whatever a running daemon may have, which is more than the parameter
 
 
 def flag_entry(role: DaemonRole, flag: str) -> str:
-    """Return the name of the entry for a flag or variable of a daemon."""
     return f"{role}.{flag}"
 
 

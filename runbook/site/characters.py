@@ -48,7 +48,6 @@ def hidden(text: str, allowed: str = "") -> str | None:
 
 
 def describe_hidden(character: str) -> str:
-    """Return the message for a character that `hidden` found."""
     return f"contains {_NAMES.get(character, 'a control or invisible character')} (U+{ord(character):04X})"
 
 

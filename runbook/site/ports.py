@@ -36,7 +36,6 @@ class PortRanges:
 
     @classmethod
     def of(cls, ports: Iterable[int]) -> PortRanges:
-        """Return the set of these ports."""
         return cls((port, port) for port in ports)
 
     @classmethod
@@ -85,7 +84,6 @@ class PortRanges:
         return hash(self.spans)
 
     def __len__(self) -> int:
-        """The number of ports."""
         return self._size
 
     def __iter__(self) -> Iterator[int]:
@@ -102,7 +100,6 @@ class PortRanges:
         return PortRanges((*self.spans, *other.spans))
 
     def __sub__(self, other: PortRanges) -> PortRanges:
-        """Return the ports of this set that are not in `other`."""
         rest: list[tuple[int, int]] = []
         cuts = list(other.spans)
         for begin, end in self.spans:

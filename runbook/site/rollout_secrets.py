@@ -31,7 +31,6 @@ def register_secrets(site: Site) -> None:
 
 
 def secret_references(site: Site) -> Iterator[SecretReference]:
-    """Yield all references to secrets in the parameters."""
     yield from references(site.model_dump())
     for text in _find_strings(site.own):  # their models are not imported, so any text may be a reference
         with contextlib.suppress(SecretError):

@@ -182,7 +182,6 @@ class Site(overrides.OverridableSite):
 
     @property
     def file(self) -> Path:
-        """The parameter file."""
         return self._file.path
 
     @property

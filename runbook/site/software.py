@@ -93,11 +93,9 @@ class Software(msgspec.Struct, frozen=True):
         return next((saved for saved in matching if version in (None, saved.version)), None)
 
     def packages(self, files: Collection[str]) -> tuple[SavedPackage, ...]:
-        """Return the packages in these files."""
         return tuple(saved for saved in self.contents.packages if saved.file in files)
 
     def image(self, tag: str) -> SavedImageArchive | None:
-        """Return the image with a tag."""
         name = re.sub(r"^docker\.io/(library/)?", "", tag)
         return next((saved for saved in self.contents.images if saved.tag == with_tag(name)), None)
 

@@ -69,7 +69,6 @@ class Directive:
         return ALIASES.get(name, name)
 
     def error(self, message: str, hint: str) -> ParameterError:
-        """Return the error for a mistake in this line."""
         return ParameterError.of(self.file, self.keyword, message, hint, line=self.line)
 
     def expand(self, text: str, tokens: Mapping[str, str]) -> str:
@@ -121,7 +120,6 @@ class Options:
 
     @property
     def port(self) -> int:
-        """The port of the SSH server."""
         return self.given_port or port_number(self.word("port", "22"))
 
     @property

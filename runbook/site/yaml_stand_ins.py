@@ -42,7 +42,6 @@ def insert(text: str) -> str:
 
 
 def restore(value: str) -> str:
-    """Return the value of a scalar without stand-ins."""
     return value.translate(_RESTORED)
 
 

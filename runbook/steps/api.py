@@ -249,7 +249,6 @@ class _Attempt[Client, State]:
         routine: bool = False,
         blamed: tuple[str, ...] = (),
     ) -> ApplyResult:
-        """Write the step's result to the journal, and return it."""
         seconds = time.monotonic() - self._began
         result = StepResult(self._step.service, self._step.label, status, summary, diff, seconds, uncertain=uncertain)
         machines = tuple(dict.fromkeys([*self._step.machines, *self._places]))

@@ -51,7 +51,6 @@ class ContainerMount:
 
     @property
     def option(self) -> str:
-        """The option of `docker create` that mounts it."""
         return f"--volume={':'.join(filter(None, (self.name or self.source, self.destination, self.mode)))}"
 
 

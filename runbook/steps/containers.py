@@ -71,7 +71,6 @@ class Published:
 
     @classmethod
     def of(cls, container: ContainerDetails) -> Published:
-        """Describe a running container."""
         inspected = container.inspected
         return cls(container.id, container.name, inspected["Config"]["Image"], published_ports(inspected))
 

@@ -137,7 +137,6 @@ class Image(FactStep):
 
     @classmethod
     def of(cls, declared: ImageParameters) -> Image:
-        """Return the step for an image of the parameters."""
         return cls(with_tag(declared.tag), declared.file, declared.sha256, needs_version=False)
 
     @property

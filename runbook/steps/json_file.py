@@ -51,7 +51,6 @@ class JsonMembers(EditedFile):
         return f"members of {self.path}"
 
     def _select_values(self, lines: Sequence[str]) -> Sequence[str]:
-        """Return a line for each of the step's members that the file has."""
         try:
             current = self._parse_object("\n".join(lines).encode().removeprefix(_BOM))
         except StepFailed:  # a subclass may tolerate such a file

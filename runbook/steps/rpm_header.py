@@ -78,7 +78,6 @@ class RpmHeader:
         return header
 
     def serialize(self) -> bytes:
-        """Return the header as it is in a file, with its `MAGIC`."""
         index, data = bytearray(), bytearray()
         for tag, (kind, count, value) in sorted(self.values.items()):
             data += bytes(-len(data) % struct.calcsize(f">{_NUMBERS.get(kind, 'B')}"))
@@ -104,15 +103,12 @@ class RpmHeader:
         self.values[tag] = _INT32, len(numbers), struct.pack(f">{len(numbers)}I", *numbers)
 
     def set_strings(self, tag: int, strings: Sequence[bytes]) -> None:
-        """Set a tag to a list of texts."""
         self.values[tag] = _STRINGS, len(strings), b"".join(string + b"\0" for string in strings)
 
     def set_string(self, tag: int, string: str) -> None:
-        """Set a tag to one text."""
         self.values[tag] = _STRING, 1, string.encode() + b"\0"
 
     def set_binary(self, tag: int, value: bytes) -> None:
-        """Set a tag to bytes."""
         self.values[tag] = _BINARY, len(value), value
 
 

@@ -153,7 +153,6 @@ def _drop_advice_to_start(gap: Gap) -> Gap:
 
 
 def _build_no_access_finding(gaps: Sequence[Gap]) -> Finding:
-    """Return one finding for gaps that share a hint."""
     hosts = list(dict.fromkeys(gap.host for gap in gaps if gap.host))
     targets = dict.fromkeys(_name_target(gap) for gap in gaps if gap.host)
     cause = NO_ACCESS.cause

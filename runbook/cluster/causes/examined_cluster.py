@@ -55,7 +55,6 @@ class ExaminedCluster(Cluster):
         self._facts: dict[str, HostFacts] = {}
 
     def host(self, name: str) -> HostFacts:
-        """Return the facts of the host with this name."""
         with self._turn:
             if name not in self._facts:
                 source = self.hosts.reading(name)

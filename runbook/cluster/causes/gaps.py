@@ -49,7 +49,6 @@ class Gap:
 
     @classmethod
     def of(cls, area: Area, host: str, obstacle: Obstacle, error: RunbookError) -> Gap:
-        """Return the gap for a request that failed with `error`."""
         return cls(area, host, obstacle, error.message, error.hint or "fix this error, then repeat this command")
 
 

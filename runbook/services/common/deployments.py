@@ -30,7 +30,6 @@ _DOWN = CheckOutcome(True, "nothing listens at Marathon's port")
 
 
 def instance_url(site: Site, host: HostParameters) -> str:
-    """Return the base URL of the instance of Marathon on a host."""
     return f"{'https' if site.marathon.https_port else 'http'}://{host.address}:{site.on(host).marathon.api_port}"
 
 

@@ -230,7 +230,6 @@ def not_logged(logs: Mapping[str, Reached]) -> str:
 
 
 def milestones_table(hosts: Hosts, directory: LogDirectory, program: str, milestones: Milestones) -> Table:
-    """Return a table of the milestones found in each host's current log."""
     return draw_milestones(reached_milestones(hosts, directory, program, milestones), program, milestones)
 
 

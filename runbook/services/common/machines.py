@@ -34,7 +34,6 @@ def is_relative(address: str) -> bool:
 
 
 def without_port(address: str) -> str:
-    """Return the host of `host:port`."""
     return address.rpartition(":")[0] or address
 
 

@@ -152,7 +152,6 @@ class EngineInfo:
 
     @classmethod
     def of(cls, answer: FactAnswer[DockerReport]) -> EngineInfo:
-        """Build the engine's description from the answer to `DockerInfo`."""
         if not isinstance(answer, Found):
             return cls(problem=problem_of(answer))
         fields, warnings = answer.value.values, list(answer.value.warnings)
@@ -231,7 +230,6 @@ def containers(hosts: Hosts) -> pd.DataFrame:
 
 
 def containers_frame(records: Sequence[ContainerRecord]) -> pd.DataFrame:
-    """Return a row for each container."""
     return pd.DataFrame(records, columns=ContainerRecord._fields, dtype="string").rename(columns={"name": "container"})
 
 

@@ -314,7 +314,6 @@ def install(site: Site, host: HostParameters | None = None) -> FactStep:
 
 
 def service(site: Site) -> DockerService:
-    """Return the step for the service."""
     return DockerService(
         package=site.docker.package,
         allowed_drop_ins=site.docker.allowed_drop_ins,
@@ -338,7 +337,6 @@ registries in it, and chapter 0 lists the edited file among the leftovers of a m
 
 
 def packaged_unit(site: Site) -> PackagedUnit:
-    """Return the step that reports changes to the unit of the service."""
     return PackagedUnit(UNIT, site.docker.package, own=(REGISTRY_DROP_IN,), allowed=site.docker.allowed_drop_ins)
 
 
@@ -388,5 +386,4 @@ def _find_roles_needing_image(site: Site, key: str, tag: str) -> set[Role]:
 
 
 def image_steps(site: Site, host: HostParameters) -> tuple[Image, ...]:
-    """Return the steps that load the images that a host needs."""
     return *(image_step(site, key) for key in needed_images(site, host)), *undeclared_images(site, host)

@@ -164,7 +164,6 @@ class RunningContainer:
 
     @classmethod
     def of(cls, container: ContainerDetails) -> Self:
-        """Describe an inspected container."""
         task, app = container.environment.get(TASK_ID, ""), container.environment.get(_APP_ID, "")
         return cls(container.name, container.restart_policy, container.inspected["Config"]["Image"], task, app)
 

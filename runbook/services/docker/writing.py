@@ -45,7 +45,6 @@ class DeclaredDockerSettings(JsonMembers):
 
     @classmethod
     def of(cls, declared: Mapping[str, Any]) -> DeclaredDockerSettings:
-        """Return the step for the `settings` of a host."""
         members = {key: value for key, value in declared.items() if key != SHARED_LIST}
         included = {key: value for key, value in declared.items() if key == SHARED_LIST}
         return cls(SETTINGS, members, included, declared=declared)

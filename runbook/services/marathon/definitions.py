@@ -402,7 +402,6 @@ def _resolve_secrets(value: Any, names: Collection[str]) -> Any:
 
 
 def _has_secret(value: Any) -> bool:
-    """Return whether a value is a `Secret`, or contains one at any depth."""
     if isinstance(value, dict):
         return any(map(_has_secret, value.values()))
     if isinstance(value, list):

@@ -155,7 +155,6 @@ def _parse_json_object(answer: Answer) -> dict[str, Any] | None:
 
 
 def not_marathon(answer: Answer) -> UnexpectedAnswer:
-    """Return the error for an answer that does not come from Marathon."""
     return UnexpectedAnswer(
         f"{answer.url} does not answer like Marathon: {answer.status} {answer.excerpt()}",
         "check that the address and port belong to Marathon",

@@ -55,7 +55,6 @@ class MarathonTask:
 
     @classmethod
     def of(cls, task: Mapping[str, Any]) -> MarathonTask:
-        """Return a task of Marathon's API as this type."""
         is_live = (task.get("state") or "TASK_RUNNING") in LIVE
         results = list(filter(None, task.get("healthCheckResults") or ()))
         failed = (result for result in results if not result.get("alive"))
@@ -188,7 +187,6 @@ class MarathonApp:
 
     @property
     def may_run(self) -> bool:
-        """Whether one of its tasks may still run."""
         return any(task.may_run for task in self.tasks)
 
     @property

@@ -100,7 +100,6 @@ def image_of(app: Mapping[str, Any]) -> str:
 
 
 def volumes_of(app: Json) -> list[Json]:
-    """Return the volumes of an app."""
     return (app.get("container") or {}).get("volumes") or []
 
 
@@ -139,7 +138,6 @@ class HealthCheck(NamedTuple):
 
 
 def health_checks(app: Json) -> tuple[HealthCheck, ...]:
-    """Return the health checks of an app."""
     checks = map(_normalize_health_check, app.get("healthChecks") or ())
     return tuple(HealthCheck(check["protocol"], check["intervalSeconds"]) for check in checks)
 

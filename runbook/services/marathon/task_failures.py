@@ -221,7 +221,6 @@ def _find_pull_cause(output: str) -> KnownCause:
 
 
 def _classify_by_status(state: str, message: str) -> KnownCause:
-    """Return the cause of a failure from the task's last state and message alone."""
     if state in ("TASK_LOST", "TASK_UNREACHABLE", "TASK_GONE"):
         return LOST
     if re.search(r"status 137\b|signal Killed", message):

@@ -41,12 +41,10 @@ State = Mapping[str, Any]
 
 
 def master_url(site: Site, host: HostParameters) -> str:
-    """Return the base URL of the master on a host."""
     return f"{_choose_scheme(site)}://{host.address}:{site.on(host).mesos.master.port}"
 
 
 def slave_url(site: Site, host: HostParameters) -> str:
-    """Return the base URL of the slave on a host."""
     return f"{_choose_scheme(site)}://{host.address}:{site.on(host).mesos.slave.port}"
 
 
@@ -74,7 +72,6 @@ class _Daemon(HttpClient):
         return f"{type(self).__name__}({self.endpoint.url!r})"
 
     def close(self) -> None:
-        """Close the connections."""
         self.endpoint.close()
 
     @property
@@ -214,7 +211,6 @@ class Masters(HttpClient):
         self.masters = tuple(masters)
 
     def close(self) -> None:
-        """Close the connections."""
         for master in self.masters:
             master.close()
 

@@ -384,7 +384,6 @@ class MasterEnsemble:
         return sorted(hosts, key=turn)
 
     def table(self) -> Table:
-        """Return the masters as a table."""
         return Table(
             self._tabulate_masters().copy(),
             f"Mesos: {plural(len(self.views), 'master')}",

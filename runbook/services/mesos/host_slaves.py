@@ -15,7 +15,6 @@ def host_name(slave: SlaveRecord, names: Mapping[str, str]) -> str:
 
 
 def slave_endpoints(site: Site) -> dict[str, str]:
-    """Return the `address:port` of each host's slave in the parameters."""
     return {host.name: f"{host.address}:{site.on(host).mesos.slave.port}" for host in site.having("mesos_slave")}
 
 

@@ -166,7 +166,6 @@ class TaskRecord(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
     @property
     def in_docker(self) -> bool:
-        """Whether it runs in a Docker container."""
         return _decode_field(self.container).get("type") == "DOCKER"
 
     @property

@@ -56,7 +56,6 @@ class Registrations:
 
     @classmethod
     def of(cls, addresses: Mapping[str, str], state: State) -> Registrations:
-        """Return the registrations in the JSON of `MesosMaster.state`."""
         return cls(addresses, ClusterState.of(state))
 
     def at_other_ports(self, host: str) -> list[SlaveRecord]:

@@ -44,7 +44,6 @@ class PositionUnknown(Exception):
 
 
 def is_logging(console: SqlConsole) -> bool:
-    """Return whether the server writes a binary log."""
     return console.rows("SELECT @@log_bin + 0;") == [["1"]]
 
 

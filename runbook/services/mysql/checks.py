@@ -307,7 +307,6 @@ def read_rows(session: MySqlSession) -> list[ProofRow]:
 
 
 def drop_rows(session: MySqlSession) -> None:
-    """Drop the database of the rows."""
     session.rows(f"DROP DATABASE IF EXISTS `{DRILL}`")
 
 

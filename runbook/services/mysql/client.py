@@ -297,7 +297,6 @@ _ERRORS: tuple[tuple[frozenset[int], type[ServiceError], str], ...] = (
 
 
 def _classify_error(code: int, message: str, name: str) -> ServiceError:
-    """Return the named error for an error number of the server or of a client."""
     if code in _UNREACHABLE | _CUT and re.search("timed out|timeout", message, re.IGNORECASE):
         return _build_timeout_error(name)
     text = f"{name}: {message.strip()}" + (f" ({code})" if code else "")

@@ -68,7 +68,6 @@ class DeployedMySql(DeployedApp):
         return conditions
 
     def _check_password_files(self) -> CheckOutcome:
-        """Check that the host with the data has all of MySQL's password files."""
         host = self.hosts.reading(data_host(self.site).name)
         directory = secrets_directory(self.site)
         for name in password_variables(self.site.mysql):

@@ -114,15 +114,12 @@ class ContainedServer:
         return write_stream(self.session, script, lines, "keep the files of unsaved tables", exclusive=False).split()
 
     def link_script(self, directory: str, suffix: str) -> str:
-        """Return the sh text of `link_files`."""
         return f"docker exec -i {quote(self.container)} sh -c {quote(_LINK)} sh {quote(directory)} {quote(suffix)}\n"
 
     def copy_script(self, source: str, target: str) -> str:
-        """Return the sh text of `copy_file`."""
         return f"cat >/dev/null\ndocker exec -i {quote(self.container)} cp -pn {quote(source)} {quote(target)}\n"
 
     def ping_script(self) -> str:
-        """Return the sh text of `ping`."""
         return self._with_password(self.command(CLIENT, (f"--connect-timeout={CONNECT_TIMEOUT}",)))
 
     def free_script(self, directory: str) -> str:
@@ -130,7 +127,6 @@ class ContainedServer:
         return f"docker exec -i {quote(self.container)} df -Pk {quote(directory)} | awk 'END {{ print $4 }}'\n"
 
     def dump_script(self, table: SqlItem) -> str:
-        """Return the sh text of `dump`."""
         options = (*_DUMP_OPTIONS, "--", table.database, table.name)
         return self._with_password(self.command(("mysqldump", "mariadb-dump"), options))
 

@@ -44,7 +44,6 @@ class MySqlContainer:
 
     @classmethod
     def of(cls, details: ContainerDetails) -> MySqlContainer:
-        """Return the container that Docker describes."""
         inspected, state = details.inspected, details.inspected["State"]
         bindings = inspected["HostConfig"].get("PortBindings") or {}
         published = (binding["HostPort"] for bound in bindings.values() for binding in bound or ())
@@ -144,7 +143,6 @@ class DataHost:
         return cls(directory=state, database=database in directories, written_by=data_version.of_data(host, volume))
 
     def of_app(self, site: Site) -> tuple[MySqlContainer, ...]:
-        """Return the containers of the app, the newest first."""
         own = [container for container in self.containers if container.app == app_id(site.mysql.app)]
         return tuple(sorted(own, key=lambda container: container.started, reverse=True))
 

@@ -59,7 +59,6 @@ class SqlItem(NamedTuple):
 
     @property
     def drop(self) -> str:
-        """The statement that drops it."""
         return f"DROP {self.kind.upper()} IF EXISTS {self.sql};\n"
 
 
@@ -120,7 +119,6 @@ class ItemState:
 
     @property
     def foreign_keys(self) -> list[str]:
-        """The clauses of a table's foreign keys."""
         return _FOREIGN_KEY.findall(self.statement)
 
     @property

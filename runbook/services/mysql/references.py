@@ -34,7 +34,6 @@ class KeyClause:
             self.parent = self.parent._replace(database=unquoted(match["database"]))
 
     def referring_to(self, parent: SqlItem) -> str:
-        """Return the clause with this table as its parent."""
         start, end = self._match.span("parent")
         return f"{self._match.string[:start]}{parent.sql}{self._match.string[end:]}"
 

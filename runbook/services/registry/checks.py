@@ -91,7 +91,6 @@ def _parse_start(started_at: str) -> Cell:
 
 
 def container_up(report: ContainerReport) -> CheckOutcome:
-    """Check that the registry's container is running."""
     if report.problem:
         hint = report.hint or "run section 7.3"
         text = f"{report.host.name}: {report.problem}"
@@ -525,7 +524,6 @@ class DockerCommand:
 
     @property
     def last_line(self) -> str:
-        """The last line of the output."""
         return mask(self.output.strip()).rpartition("\n")[2]
 
 

@@ -131,7 +131,6 @@ class Registry(HttpClient):
         return f"Registry({self.endpoint.url!r})"
 
     def close(self) -> None:
-        """Close the connections."""
         self.endpoint.close()
 
     @property

@@ -110,7 +110,6 @@ class StoredFiles:
         return self.links.get(f"{repository}/_layers/{digest.replace(':', '/')}") == digest
 
     def links_manifest(self, repository: str, digest: str) -> bool:
-        """Return whether a repository has an intact link to a manifest."""
         return self.links.get(f"{repository}/_manifests/revisions/{digest.replace(':', '/')}") == digest
 
 
@@ -196,7 +195,6 @@ class StorageDirectory:
         return _WRITE.format(root=self._root, path=_blob_path(digest))
 
     def restart_script(self) -> str:
-        """Return the sh text that restarts the container."""
         return f"cat >/dev/null && docker restart {quote(self._settings.container)}\n"
 
     @property

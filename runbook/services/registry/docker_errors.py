@@ -157,7 +157,6 @@ TASK_IDS = {
 
 
 def find_known(output: str) -> KnownCause | None:
-    """Return the known error in the output of Docker, if there is one."""
     return next((failure for failure in KNOWN if failure.pattern and failure.pattern.search(output)), None)
 
 

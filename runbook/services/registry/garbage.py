@@ -125,7 +125,6 @@ class Garbage:
 
     @property
     def table(self) -> Table:
-        """The blobs as a table."""
         rows = [(blob.digest, blob.bytes, ", ".join(blob.repositories)) for blob in self.blobs]
         return Table(pd.DataFrame(rows, columns=self.COLUMNS).astype({"bytes": "Int64"}), str(self))
 

@@ -37,7 +37,6 @@ _NO_DRIVERS = frozenset({"cache", "delete", "maintenance", "redirect", "tag"})
 
 
 def config_path(inspected: Mapping[str, Any]) -> str:
-    """Return the path of the configuration in a registry's container."""
     path = variables(inspected["Config"]).get("REGISTRY_CONFIGURATION_PATH")
     arguments = [text for text in inspected.get("Args") or () if not re.match(r"[A-Za-z0-9_.]+=", text)]
     for previous, word in pairwise(["", *" ".join(arguments).split()]):  # an argument may be a script for `sh -c`
@@ -127,7 +126,6 @@ class RegistrySettings:
         return posixpath.normpath(str(self.value("storage", "filesystem", "rootdirectory") or STORAGE))
 
     def mount_of(self, path: str) -> ContainerMount | None:
-        """Return the mount that contains a path of the container."""
         containing = [mount for mount in self.mounts if PurePosixPath(path).is_relative_to(mount.destination)]
         return containing[-1] if containing else None
 

@@ -49,12 +49,10 @@ def reference_name(text: str) -> str:
 
 
 def is_repository(text: str) -> bool:
-    """Return whether `text` is a valid repository name."""
     return _REPOSITORY.fullmatch(text) is not None and len(text) <= _REPOSITORY_LENGTH
 
 
 def is_tag(text: str) -> bool:
-    """Return whether `text` is a valid tag."""
     return _TAG.fullmatch(text) is not None
 
 

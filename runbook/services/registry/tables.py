@@ -74,7 +74,6 @@ class TaggedImage:
 
     @property
     def name(self) -> ImageName:
-        """The repository and the tag."""
         return ImageName(self.repository, self.tag)
 
     @property

@@ -50,7 +50,6 @@ def zookeeper_jar_version(host: HostFacts, home: str) -> str:
 
 
 def package_of(site: Site, component: Component) -> tuple[str, str | None]:
-    """Return the name of a component's package, and its version in the parameters."""
     section = site.value(component.lower())
     return section.package, section.version
 

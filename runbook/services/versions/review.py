@@ -119,7 +119,6 @@ def met_by_docker(site: Site, host: HostParameters) -> dict[Component, str]:
 
 
 def unknown_newest(package: str, offer: Offer) -> Refusal:
-    """Return the refusal of a package whose offer has no version."""
     cause = f"could not determine the newest version of {package}: yum list: {offer.message or 'no output'}"
     return Refusal(cause, "configure a yum repository that has it, or set docker.version")
 

@@ -32,7 +32,6 @@ class AdminServer:
 
     @classmethod
     def of(cls, site: Site, host: HostParameters) -> AdminServer:
-        """Return the admin server of a member."""
         ports = tuple((port, field) for field, port in site.listening(host).items())
         return cls(site.zookeeper.home, site.zookeeper.conf_dir, ports)
 

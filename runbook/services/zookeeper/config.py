@@ -63,7 +63,6 @@ _HARMLESS_PROPERTIES = (
 
 
 def zoo_cfg_path(site: Site) -> str:
-    """Return the path of zoo.cfg on each member."""
     return f"{site.zookeeper.conf_dir}/zoo.cfg"
 
 
@@ -194,7 +193,6 @@ class ZooCfg:
 
     @classmethod
     def parse(cls, content: bytes, machine: MachineReport | None = None) -> ZooCfg:
-        """Decode the content of a file."""
         return cls(content.decode("latin-1"), machine)
 
     @cached_property
@@ -287,7 +285,6 @@ class VotingRule:
 
     @classmethod
     def of(cls, voters: Iterable[int], config: ZooCfg) -> VotingRule:
-        """Return the rule for these voters, with the groups and weights of a zoo.cfg."""
         groups, weights = [], {}
         for key, value in config.groups.items():
             kind, _, number = key.partition(".")
@@ -298,7 +295,6 @@ class VotingRule:
         return cls(frozenset(voters), tuple(groups), weights)
 
     def is_quorum(self, members: Collection[int]) -> bool:
-        """Return whether these members form a quorum."""
         present = self.voters.intersection(members)
         if not self.groups:
             return len(present) > len(self.voters) // 2

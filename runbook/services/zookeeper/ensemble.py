@@ -132,7 +132,6 @@ class Ensemble:
 
     @property
     def followers(self) -> list[EnsembleMember]:
-        """The following members."""
         return [member for member in self.members if member.mode == "follower"]
 
     @property
@@ -398,7 +397,6 @@ class Ensemble:
         return sorted(hosts, key=rank)
 
     def table(self) -> Table:
-        """Return the members as a table."""
         rows = []
         for member in self.members:
             row: dict[str, object] = {"host": member.host, "mode": member.mode, "problem": member.problem}

@@ -131,7 +131,6 @@ class MemberReport:
 
     @property
     def site(self) -> Site:
-        """The site of the member."""
         return self.member.site
 
     @property

@@ -33,7 +33,6 @@ class FlagDirectory(FactStep):
 
     @property
     def directory(self) -> str:
-        """The directory of flags."""
         return self.source.directory
 
     @property

@@ -56,7 +56,6 @@ class ConfiguredFlag(Setting):
 
     @property
     def masked_option(self) -> str:
-        """The option with a secret value masked."""
         name, equals, value = self.option.partition("=")
         return f"{name}{equals}{shown(value)}"
 
@@ -216,7 +215,6 @@ class FlagSource(Packaging):
         return variable.removeprefix(self.prefix).lower() if is_flag else None
 
     def of_words(self, words: Iterable[str], origin: str) -> list[ConfiguredFlag]:
-        """Return the flags on a command line."""
         return [self.flag(name[2:], value, origin) for name, value in parse_options(words, prefixes=("--",))]
 
     def of_process(self, process: DaemonProcess) -> list[ConfiguredFlag]:

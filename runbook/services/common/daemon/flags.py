@@ -250,7 +250,6 @@ class Flags:
         return flag is not None and not flag.is_known and flag.path in self.source.defaults
 
     def _has_running_value(self, flag: ConfiguredFlag) -> bool:
-        """Return whether the process has the same value as `flag`."""
         return self.running_value(flag.name) == flag.value
 
     # how the daemon is started

@@ -34,7 +34,6 @@ class RefusedSettings(ReportOnlyStep):
 
     @classmethod
     def because(cls, unit: str, error: StepFailed) -> RefusedSettings:
-        """Return the step that fails with `error`."""
         return cls(unit, error.message, error.hint or "")
 
     @property

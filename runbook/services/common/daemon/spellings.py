@@ -35,7 +35,6 @@ def why_peers_miss(resolved: Mapping[str, Sequence[str]]) -> str:
 
 
 def resolved_on(hosts: Iterable[HostParameters], name: str) -> dict[str, Sequence[str]]:
-    """Return the addresses of a name on each of the hosts that answers."""
     machines = {host.name: addresses.machine_of(host, name) for host in hosts}
     return {host: machine.resolve(name) for host, machine in machines.items() if machine}
 

@@ -55,7 +55,6 @@ class Shell:
         return {name: value for name, value in self.variables.items() if name in self.exported}
 
     def export(self, variables: Mapping[str, str], place: str) -> None:
-        """Add variables to the environment."""
         self.variables |= variables
         self.exported |= variables.keys()
         self.places |= dict.fromkeys(variables, place)

@@ -69,7 +69,6 @@ def split_as_219(line: str) -> list[str]:
 
 
 def assignments(words: Iterable[str]) -> dict[str, str]:
-    """Return the variables in the words of an `Environment=`."""
     return dict(word.split("=", 1) for word in words if re.match(r"\w+=", word))
 
 

@@ -488,7 +488,6 @@ def _build_variable_steps(
 
 
 def _build_file_step(edit: Edit, flags: Flags) -> FactStep:
-    """Return the step that writes or removes the file of one flag."""
     if edit.value is None:
         return Absent(edit.path)
     exists = any(flag.origin == edit.path for flag in flags.assigned)

@@ -581,7 +581,6 @@ def _format_origin(parts: SplitResult) -> str:
 
 
 def _choose_hint(answer: Answer) -> str:
-    """Return the hint for an answer with an unexpected status."""
     match answer.status:
         case 401 | 403:
             return "set the credentials of this service as a secret reference in the parameters, or correct them"

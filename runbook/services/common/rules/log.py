@@ -103,7 +103,6 @@ def _read_syslog_lines(daemon: HostDaemon) -> list[str]:
 
 
 def log_command(daemon: HostDaemon) -> str:
-    """Return the command that shows the end of a daemon's log on its host."""
     if daemon.container:
         return shlex.join(["docker", "logs", "--tail", "50", daemon.container.name])
     if daemon.host.need(Platform()).has_systemd:

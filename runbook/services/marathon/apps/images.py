@@ -62,7 +62,6 @@ def guard_replacement(site: Site, change: Change, tags: Collection[str]) -> Chan
 
 
 def _list_image_tags(definition: App) -> set[str]:
-    """Return the tags that an app or a pod runs."""
     of_pod = [(container.get("image") or {}).get("id", "") for container in definition.get("containers") or ()]
     names = map(familiar, [image_of(definition), *of_pod])
     return set(map(with_tag, names))

@@ -98,7 +98,6 @@ def declare_app(name: str) -> ActiveCheck:
 
 
 def is_temporary(app: Mapping[str, Any]) -> bool:
-    """Return whether an app of Marathon is a temporary app of the runbook."""
     return app["id"] in (COMMAND, CONTAINER) and LABELS.items() <= (app.get("labels") or {}).items()
 
 

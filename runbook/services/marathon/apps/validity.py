@@ -184,7 +184,6 @@ def _find_duplicates(values: Iterable[Any]) -> list[Any]:
 
 
 def _check_health_checks(app: App) -> Iterator[str]:
-    """Yield the rules that the health checks break."""
     ports = len(_get_task_ports(app))
     for number, check in enumerate(app.get("healthChecks", ())):
         protocol = check.get("protocol", "HTTP")
@@ -201,7 +200,6 @@ def _check_health_checks(app: App) -> Iterator[str]:
 
 
 def _check_readiness_checks(app: App) -> Iterator[str]:
-    """Yield the rules that the readiness checks break."""
     checks = app.get("readinessChecks", ())
     if len(checks) > 1:
         yield "readinessChecks: only one is allowed"

@@ -43,7 +43,6 @@ from runbook.views.tables import Table
 
 
 def _build_failed_outcome(findings: Sequence[Finding], table: pd.DataFrame, *, evaluated: bool = True) -> CheckOutcome:
-    """Return a failed outcome built from these findings."""
     hints = dict.fromkeys(finding.hint for finding in findings)
     return CheckOutcome(
         False, "; ".join(finding.summary for finding in findings), table, "; ".join(hints), evaluated=evaluated
@@ -131,7 +130,6 @@ class Instances:
 
     @property
     def answering(self) -> dict[str, InstanceView]:
-        """The instances that answer."""
         return {name: view for name, view in self.views.items() if view.problem is None}
 
     @property
@@ -202,7 +200,6 @@ class Instances:
         return CheckOutcome(True, f"{host} answers, {view.leader} leads")
 
     def are_back(self, hosts: Sequence[HostParameters]) -> CheckOutcome:
-        """Check that `is_back` holds for each of these hosts."""
         failed = (outcome for outcome in (self.is_back(host.name) for host in hosts) if not outcome.holds)
         return next(failed, CheckOutcome(True, f"{', '.join(host.name for host in hosts)} answer"))
 
@@ -217,7 +214,6 @@ class Instances:
         return sorted(hosts, key=rank)
 
     def table(self) -> Table:
-        """Return a table with one row per instance."""
         return Table(
             self._frame,
             f"Marathon: {plural(len(self.views), 'instance')}",

@@ -15,7 +15,6 @@ class FrameworkStanding(Enum):
 
     @classmethod
     def of(cls, framework_id: str | None, leader: ClusterState) -> FrameworkStanding:
-        """Return the state of the framework with this id at the leading master."""
         entry = leader.framework(framework_id)
         if entry and entry.active:
             return cls.ACTIVE

@@ -151,7 +151,6 @@ def _as_affected_tasks(tasks: Iterable[TaskRecord]) -> tuple[AffectedTask, ...]:
 
 
 def table(forecasts: Iterable[Forecast]) -> Table:
-    """Return the forecasts as a table."""
     rows = [
         {
             "host": forecast.host,

@@ -57,7 +57,6 @@ class ResetSlaveMetadata(FactStep):
 
     @property
     def path(self) -> str:
-        """The link that is removed."""
         return latest_path(self.work_dir)
 
     @property

@@ -400,7 +400,6 @@ def judge(state: ServerState) -> Iterator[tuple[KnownCause, str, dict[str, objec
 
 
 def cause_of(error: ServiceError) -> KnownCause:
-    """Return the cause for an error that a client got."""
     if _has_error_number(error, ER.CON_COUNT_ERROR):
         return FULL
     if _has_error_number(error, ER.HOST_IS_BLOCKED):

@@ -87,7 +87,6 @@ def _find_misplaced_files(member: ZooKeeperOnHost) -> Iterator[Finding]:
 
 
 def member_log_command(member: ZooKeeperOnHost) -> str:
-    """Return the command that shows the end of a member's log on its host."""
     if member.container or not member.report.complaints:
         return log_command(member)
     return f"tail -n 50 {shlex.quote(member.site.zookeeper.log_dir)}/*zookeeper*"
