@@ -133,12 +133,10 @@ class _FileStep(FactStep):
 
     @property
     def touches(self) -> frozenset[str]:
-        """The paths that a change of this step alters: only `path`."""
         return frozenset({self.path})
 
     @property
     def reads(self) -> frozenset[str]:
-        """The paths that determine the plan. If an earlier step changes one, this step is planned again."""
         return frozenset({self.path})
 
     @property
@@ -148,7 +146,6 @@ class _FileStep(FactStep):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        """The facts that the engine fetches from the host before it plans this step."""
         return (self._file, WrongLabel(self.path))
 
     def present(self, host: HostFacts) -> HostFile | None:
@@ -260,13 +257,11 @@ class File(_FileStep):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        """The facts that the engine fetches from the host before it plans this step."""
         if self.secret:
             return (*super().needed_facts, FileDigest(self.path))
         return super().needed_facts
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Return the change that gives the file its content, mode and owner; None if nothing differs."""
         if self._is_kept_link(host, lambda _: self._bytes):
             return None
         present = self.present(host)
@@ -417,7 +412,6 @@ class Lines(EditedFile):
         return [line for line in lines if any(line == own or re.match(pattern, line) for pattern, own in self.lines)]
 
     def _edited(self, before: bytes) -> bytes:
-        """Return the content `before` with each of `lines` replaced, appended or removed."""
         # Bytes that are not UTF-8 are decoded to surrogates, and encoded back unchanged.
         kept = lines_of(before.decode("utf-8", "surrogateescape"))
         if kept and not kept[-1].endswith("\n"):
@@ -464,7 +458,6 @@ class Absent(FactStep):
 
     @property
     def touches(self) -> frozenset[str]:
-        """The paths that a change of this step alters: only `path`."""
         return frozenset({self.path})
 
     @property
@@ -473,7 +466,6 @@ class Absent(FactStep):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        """The facts that the engine fetches from the host before it plans this step."""
         return (PathStatus(self.path),)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
@@ -508,7 +500,6 @@ class Directory(FactStateStep):
 
     @property
     def touches(self) -> frozenset[str]:
-        """The paths that a change of this step alters: only `path`."""
         return frozenset({self.path})
 
     @property
@@ -517,11 +508,9 @@ class Directory(FactStateStep):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        """The facts that the engine fetches from the host before it plans this step."""
         return (PathStatus(self.path),)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Return the change that creates the directory or corrects it, with the attributes that its script sets."""
         change = super().plan_on(host, pending)
         if change is None:
             return None
@@ -546,7 +535,6 @@ class Directory(FactStateStep):
         return ()
 
     def script(self, change: Change) -> str:
-        """Return the sh text that creates the directory, and sets its owner and mode. The engine runs it."""
         path = quote(self.path)
         mode, owner = _format_mode_and_owner(self, change)
         mode = mode.zfill(5)  # with fewer digits, a directory keeps its setgid bit (chmod(1))

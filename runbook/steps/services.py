@@ -148,7 +148,6 @@ class _ServiceBase(FactStateStep, Restartable):
         return pending if self.has_guards else pending.union(map(posixpath.dirname, pending))
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
-        """Return the claims that must hold just before the change: those of `guard`, if there is one."""
         return self.guard(host, change) if self.guard else ()
 
     def files_at_restart(self, host: HostFacts) -> Sequence[str]:
@@ -226,17 +225,14 @@ class Service(_ServiceBase):
 
     @property
     def reads(self) -> frozenset[str]:
-        """The paths that determine the plan. If an earlier step changes a unit file, this one is planned again."""
         return frozenset(self._unit_paths)
 
     @property
     def activates(self) -> frozenset[str]:
-        """The paths whose content a start or restart puts into effect."""
         return frozenset(self.restart_if_newer)
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        """The facts that the engine fetches from the host before it plans this step."""
         return (Unit(self.name), *file_times(self.restart_if_newer))
 
     def unit_on(self, host: HostFacts) -> UnitState:
@@ -565,7 +561,6 @@ class CommandService(_ServiceBase):
 
     @property
     def activates(self) -> frozenset[str]:
-        """The paths whose content a start or restart puts into effect."""
         return frozenset(self.restart_if_newer)
 
     @property
@@ -575,7 +570,6 @@ class CommandService(_ServiceBase):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        """The facts that the engine fetches from the host before it plans this step."""
         return (FileText(self.pid_file), *file_times(self.restart_if_newer))
 
     def process_on(self, host: HostFacts) -> ProcessDetails | None:

@@ -104,7 +104,6 @@ class PackagedUnit(ReportOnlyStep):
         return (Unit(self.unit), PackageFiles(self.package), *verified)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Return a report-only change if the unit differs from its package, or has none to compare with; else None."""
         if (
             from_packages(host, PackageFiles(self.package)) is None
             and (host.value(Unit(self.unit)) or NO_UNIT).fragment
@@ -270,7 +269,6 @@ class SafePaths(FactStateStep):
         return replace(super().change(differences), payload=ChangePayload(attributes=attributes))
 
     def script(self, change: Change) -> str:
-        """Return the sh text that runs chmod or chown for each difference."""
         lines = ["set -e"]
         for action in change.actions:
             attribute, _, path = action.partition(" of ")

@@ -311,7 +311,6 @@ class ListFlag(FactStep):
         return (FileText(self.path), *self._file.needed_facts)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Return the change of the file, or of the entries if `path` is a directory; None if nothing differs."""
         present = host.value(FileText(self.path))
         if present is None or present.kind != "directory":
             return self._file.plan_on(host, pending)

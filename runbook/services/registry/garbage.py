@@ -374,7 +374,6 @@ class CollectGarbage(ApiStep[Hosts, Garbage]):
         return garbage
 
     def plan(self, state: Garbage) -> Change | None:
-        """Return the gated change that removes the garbage; None if there is none."""
         if not state.digests:
             return None
         lines = [f"-manifest {digest}\n" for digest in state.manifests]

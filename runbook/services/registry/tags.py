@@ -169,7 +169,6 @@ class TagImage(ApiStep[Registry, TagState]):
         return TagState(desired, current, _read_users(client).get(ImageName(self.to, self.tag), ()))
 
     def plan(self, state: TagState) -> Change | None:
-        """Return the gated change that creates or moves the tag; None if it refers to the image already."""
         image, current = state.desired, state.current
         if current == image:
             return None

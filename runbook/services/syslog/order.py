@@ -266,7 +266,6 @@ class RuleOrder(ReportOnlyStep):
         return (FileText(MAIN),)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Return a report if `config` is not included, or an earlier rule discards a program's lines; else None."""
         main = text_of(host, MAIN)
         if main is None:
             return None  # rsyslog is not installed, which the step for its service reports

@@ -132,7 +132,6 @@ class _StartAtBoot(FactStep):
         return (Unit(UNIT),)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Plan `systemctl enable` or `disable`; None if the unit's enablement is as desired."""
         unit = host.value(Unit(UNIT)) or NO_UNIT
         # `systemctl show` may keep an enablement whose link was removed by hand.
         is_enabled = unit.load != NO_UNIT.load and host.need(Enablement(UNIT)) == "enabled"

@@ -40,7 +40,6 @@ class StrayDaemons(ReportOnlyStep):
         return (Unit(self.unit), Processes())
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Return a report-only change that lists the processes outside the unit; None if there are none."""
         strays = []
         main, cgroup = main_pid(host, self.unit), rf"(?m)/{re.escape(self.unit)}\.service(/|$)"
         for process in daemon_processes(host, self.names, self.word):
@@ -100,7 +99,6 @@ class ForeignFlags(ReportOnlyStep):
         return self.flags.needed_facts
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Return a report-only change that lists the foreign flags; None if there are none."""
         flags = self.known or Flags.read(self.flags, host)
         flags.launch.require_known()
         effects = {True: "in force", False: "activated by the next start", None: "read at the next start"}

@@ -61,12 +61,10 @@ class _StartBlock(FactStep):
 
     @property
     def touches(self) -> frozenset[str]:
-        """The paths that a change of this step alters: only `path`."""
         return frozenset({self.path})
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        """The facts that the engine fetches from the host before it plans this step."""
         return (PathStatus(self.path),)
 
     def rewrites(self, change: Change) -> Sequence[str]:
@@ -99,7 +97,6 @@ class BlockUnitStart(_StartBlock):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        """The facts that the engine fetches from the host before it plans this step."""
         return (*super().needed_facts, InstalledPackage(self.package))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
@@ -130,13 +127,11 @@ class AllowUnitStart(_StartBlock):
         return f"allow start of {self.unit}"
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Return the change that removes the drop-in which blocks the start; None if there is no such file."""
         if not self.exists_on(host):
             return None
         return Change("remove the drop-in", f"-{self.path}\n")
 
     def script(self, change: Change) -> str:
-        """Return the sh text that removes the drop-in, and its directory if that is then empty, and reloads systemd."""
         path = quote(self.path)
         directory = quote(self.path.rpartition("/")[0])
         return f"set -e\nrm -f {path}\nrmdir --ignore-fail-on-non-empty {directory}\nsystemctl daemon-reload\n"
@@ -164,7 +159,6 @@ class PackagedDaemon(Service):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        """The facts that the engine fetches from the host before it plans this step."""
         return (*super().needed_facts, InstalledPackage(self.package), Clock())
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
@@ -240,7 +234,6 @@ class ConfiguredDaemon(PackagedDaemon):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        """The facts that the engine fetches from the host before it plans this step."""
         return (*super().needed_facts, *self.flags.needed_facts)
 
     @property

@@ -487,7 +487,6 @@ class AbsentApp(NamedAppStep[App | None]):
         require_replaceable(with_deployments(client, app))
 
     def plan(self, state: App | None) -> Change | None:
-        """Return the deletion with its gate and the tasks that it ends; None if the app does not exist."""
         if state is None:
             return None
         tasks = named_tasks(state["tasks"], self.site)

@@ -201,7 +201,6 @@ class MarathonVariables(MarathonPackaging):
     """From 1.5 on: Marathon reads `MARATHON_NAME` itself, and nothing reads the directory."""
 
     def assigned(self, host: HostFacts, launch: Launch) -> Iterator[ConfiguredFlag]:
-        """Yield the flags of the next start: from variables, then application.ini, then the unit's arguments."""
         yield from self.of_variables(launch)
         yield from self.of_words(
             split_words(re.sub(r"(?m)^\s*(#|-[DJ]).*", "", launch.files.get(OPTIONS, ""))), OPTIONS

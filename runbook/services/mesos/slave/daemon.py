@@ -176,7 +176,6 @@ class SlaveDaemon(MesosDaemon):
         self.restarted[before.host] = (before, named_at_gate)
 
     def are_back(self, hosts: Sequence[HostParameters]) -> CheckOutcome:
-        """Check that the leader lists the slaves of these hosts."""
         return slave_registrations(Cluster(self.site)).registered([host.name for host in hosts], or_deactivated=True)
 
     def is_back(self, host: HostParameters) -> CheckOutcome:

@@ -151,7 +151,6 @@ class MaintenanceMode(ApiStep[Masters, MachineState]):
         return MachineState.ask(client.leader(), self.host)
 
     def plan(self, state: MachineState) -> Change | None:
-        """Return the change to the desired mode, with the tasks that it ends; None if the slave has that mode."""
         if state.mode == self.desired or (state.mode, self.desired) == ("down", "draining"):
             return None
         path, body = self._build_request(state)

@@ -151,7 +151,6 @@ class EndLeftoverTasks(FactStep):
         return (LinkStatus(latest_path(self.work_dirs[0])), *WORKLOAD_FACTS)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Return the gated change that ends the leftover executors; None if there are none."""
         executors = list(self.leftovers_on(host))
         if not executors:
             return None
