@@ -16,8 +16,7 @@ from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.questions import declared_instances, instance_views, listed_apps
 from runbook.services.mesos.election import MasterView, judge_masters
-from runbook.services.mesos.host_names import host_names
-from runbook.services.mesos.host_slaves import slave_endpoints, slaves_by_host
+from runbook.services.mesos.host_names import host_names, slave_endpoints, slaves_by_host
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.questions import election, leader_state, master_views
 from runbook.services.registry.questions import is_read_only

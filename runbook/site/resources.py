@@ -116,3 +116,14 @@ def _add_resource(resources: dict[tuple[str, str], Value], key: tuple[str, str],
             raise ValueError(f"{key[0]} has values of two types")
     if total:  # Mesos ignores resources with the value 0, [] or {}
         resources[key] = total
+
+
+def show(value: Value | str) -> str:
+    """Format a value as Mesos accepts it in a flag."""
+    match value:
+        case float():
+            return f"{value:.3f}".rstrip("0").rstrip(".")
+        case frozenset():
+            return f"{{{', '.join(sorted(value))}}}"
+        case _:
+            return str(value)

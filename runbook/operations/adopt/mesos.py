@@ -11,10 +11,9 @@ from functools import reduce
 from runbook.operations.adopt.draft import Draft, Section, most_common, needs_allow_even
 from runbook.operations.adopt.survey import DaemonSurvey, number, zookeeper_url
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, MASTER, SLAVE
-from runbook.services.mesos.resources import show
 from runbook.services.mesos.slave.info import DEFAULT_PORT, DEFAULT_PORTS
 from runbook.site.ports import PortRanges
-from runbook.site.resources import Value, parse_attributes, parse_resources
+from runbook.site.resources import Value, parse_attributes, parse_resources, show
 from runbook.site.schema import MesosParameters
 from runbook.views.findings import Finding
 

@@ -32,10 +32,9 @@ from runbook.services.common.daemon.containers import daemon_containers
 from runbook.services.common.daemon.desired import declarable
 from runbook.services.common.daemon.flag_source import ConfiguredFlag
 from runbook.services.common.daemon.flags import Flags
-from runbook.services.common.daemon.foreign import foreign_flags
 from runbook.services.common.daemon.hiding import shown
 from runbook.services.common.daemon.launch import DaemonProcess
-from runbook.services.common.daemon.running import waiting_flags
+from runbook.services.common.daemon.running import foreign_flags, waiting_flags
 from runbook.services.common.daemon.steps import ConfiguredDaemon, PackagedDaemon
 from runbook.services.common.daemon.zk_url import ZkUrl
 from runbook.services.common.machines import MACHINE_FACTS, MachineReport, is_numeric, normal, without_port

@@ -28,7 +28,7 @@ from runbook.run.chapter import section
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.containers import refuse_containers
-from runbook.services.common.systems import require_systemd
+from runbook.services.common.sections import require_systemd
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.deployments import DEADLINE
 from runbook.services.marathon.apps.next_start import require_images

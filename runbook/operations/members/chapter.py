@@ -26,7 +26,7 @@ from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.deployments import before_interruption
-from runbook.services.common.systems import require_systemd
+from runbook.services.common.sections import require_systemd
 from runbook.services.docker.chapter import DockerHosts
 from runbook.services.marathon.apps.steps import write_secret_files
 from runbook.services.marathon.apps.stranded import stranded_tasks

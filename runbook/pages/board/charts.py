@@ -7,7 +7,7 @@ from typing import Any
 from runbook.pages.board.labels import Labels
 from runbook.pages.board.state import MesosState, ProgressSample
 from runbook.services.marathon.model import MarathonApp
-from runbook.services.mesos.host_slaves import host_name
+from runbook.services.mesos.host_names import host_name
 from runbook.services.mesos.model import TaskRecord
 from runbook.views import plots
 from runbook.views.plots import Chart

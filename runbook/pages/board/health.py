@@ -7,7 +7,7 @@ from runbook.cluster.causes.diagnosis import Diagnosis
 from runbook.overview.daemon_states import SILENT, UNKNOWN, failure_state, instance_state, master_state
 from runbook.pages.board.sources import Reading
 from runbook.pages.board.state import Containers, MarathonState, MastersState, MesosState, RegistryState
-from runbook.services.mesos.host_slaves import slave_endpoints, slaves_by_host
+from runbook.services.mesos.host_names import slave_endpoints, slaves_by_host
 from runbook.services.zookeeper.ensemble import EnsembleMember
 from runbook.site import Role, Site
 from runbook.views.findings import DEAD_HOST_ID

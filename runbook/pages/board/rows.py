@@ -20,7 +20,7 @@ from runbook.services.marathon.definitions import app_of_task
 from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask, seconds
 from runbook.services.marathon.tables import task_place
 from runbook.services.marathon.task_history import KnownTask
-from runbook.services.mesos.host_slaves import host_name
+from runbook.services.mesos.host_names import host_name
 from runbook.services.mesos.model import SlaveRecord
 from runbook.site.ports import PortRanges
 

@@ -1,15 +1,18 @@
-"""Results of sections that cannot do their work."""
+"""Sections that cannot do their work: a service is silent, a host is left out, or it does not run systemd."""
 
 from collections.abc import Callable
+from functools import partial
 
 import pandas as pd
 
 from runbook._util.wording import first
 from runbook.engine.checks import CheckOutcome, CheckResult, check
+from runbook.engine.guarding import daemon_support
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import NOT_SELECTED, Mode, Status
 from runbook.engine.results import ApplyResult, StepResult
-from runbook.errors import RunbookError
+from runbook.errors import RunbookError, StepFailed
+from runbook.hosts.facts.system import DaemonSupport, SupportLevel
 from runbook.views.tables import Table
 
 
@@ -65,3 +68,26 @@ def check_selected(
 def skipped(mode: Mode, host: str, step: str, reason: str, *, routine: bool = False) -> ApplyResult:
     """Record that a step was skipped, and return that as the result of a section."""
     return ApplyResult(step, mode, (StepResult(host, step, Status.SKIPPED, reason, routine=routine).record(),))
+
+
+def _find_unsupported_hosts(hosts: Hosts) -> dict[str, DaemonSupport]:
+    """Return the support level of each host whose daemons cannot be changed. Silent hosts are left out."""
+    members = {host.name: host for host in hosts}
+    answers = hosts.examine(lambda host: daemon_support(hosts.site, members[host.name], host))
+    supports = {name: answer for name, answer in answers.items() if isinstance(answer, DaemonSupport)}
+    return {name: support for name, support in supports.items() if support.level < SupportLevel.CHANGE}
+
+
+def require_systemd(hosts: Hosts, action: str) -> None:
+    """Raise StepFailed if one of these hosts is read-only or does not run systemd. `action`: such as `drain`."""
+    hosts.require_managed(action)
+    for name, support in _find_unsupported_hosts(hosts).items():
+        raise StepFailed(f"cannot {action} {name}: {support.cause}", support.hint)
+
+
+def with_systemd(claim: str, hosts: Hosts) -> Hosts:
+    """Return `hosts` without the selected ones that lack systemd, and record `claim` as not evaluated for these."""
+    unsupported = _find_unsupported_hosts(hosts.selected())
+    for name, support in unsupported.items():
+        check(f"{claim} on {name}", partial(CheckOutcome.not_evaluated, support.cause), mode=hosts.mode)
+    return hosts.only(*(host.name for host in hosts if host.name not in unsupported))

@@ -4,8 +4,8 @@
 
 - On a host: `steps` installs the package; `flags`, `wrapper` and `configuration` describe the settings; `workload`
   reads what Mesos has started.
-- Over HTTP: `client` asks; `model` and `resources` are the answers as types, and `tables` as DataFrames; `election`
-  finds the leader; `host_slaves` and `host_names` match slaves with the hosts of the site.
+- Over HTTP: `client` asks; `model` has the answers as types, and `tables` as DataFrames; `election`
+  finds the leader; `host_names` matches slaves with the hosts of the site.
 
 Mesos 1.0 renamed slaves to agents in its flags and logs, but not in the JSON state and the paths used here. The runbook
 keeps the name that the 2016 guide uses.

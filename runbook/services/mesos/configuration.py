@@ -13,9 +13,9 @@ from collections.abc import Callable, Sequence
 from runbook.cluster.cluster import Afresh
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome
-from runbook.engine.step import FactStep
+from runbook.engine.hosts import Hosts
+from runbook.engine.step import FactStep, plan_alone
 from runbook.services.common.daemon.addresses import connection_file, ip_of
-from runbook.services.common.daemon.configured import in_place
 from runbook.services.common.daemon.desired import declared_settings, found_settings, own_settings, seen_from
 from runbook.services.common.daemon.flag_source import ZK_FILE, Edit
 from runbook.services.common.daemon.flags import Flags
@@ -125,3 +125,13 @@ def settings_in_place(
                 return CheckOutcome(False, step.message, hint=step.hint, final=True)
         others = [step for step in needed if not step.touches <= change.payload.pending]
         return in_place(cluster.hosts, host, others, f"apply {sections} first")
+
+
+def in_place(hosts: Hosts, host: str, settings: Sequence[FactStep], hint: str) -> CheckOutcome:
+    """Check that none of the steps in `settings` would change `host`. Raises HostUnreachable and StepFailed."""
+    facts = hosts.reading(host)
+    facts.load(fact for step in settings for fact in step.needed_facts)
+    changes = {step.label: plan_alone(step, facts) for step in settings}
+    missing = [label for label, change in changes.items() if change is not None and not change.kept]
+    text = f"not as in the parameters: {', '.join(missing)}" if missing else "its files are as in the parameters"
+    return CheckOutcome(not missing, text, hint=hint, final=True, left_to_chapter=True)

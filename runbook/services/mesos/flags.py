@@ -24,12 +24,12 @@ from runbook.services.common.daemon.flag_source import is_variable
 from runbook.services.common.daemon.hiding import hidden, shown
 from runbook.services.common.daemon.spellings import same_machines
 from runbook.services.common.daemon.znodes import MESOS
-from runbook.services.mesos.resources import show
 from runbook.services.mesos.wrapper import COMMON, DEFAULT_PORTS, LISTS, MesosWrapper, same_value, spellings_of
 from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_flags
 from runbook.site.declared import DaemonRole
 from runbook.site.ports import PortRanges
+from runbook.site.resources import show
 from runbook.steps import Absent, File
 from runbook.steps.files import put_away
 

@@ -20,9 +20,8 @@ from msgspec.structs import force_setattr
 from runbook.errors import UnexpectedAnswer
 from runbook.services.common.host_data import host_data, with_data
 from runbook.services.common.http.client import Answer
-from runbook.services.mesos.resources import show
 from runbook.site.ports import PortRanges
-from runbook.site.resources import scalar
+from runbook.site.resources import scalar, show
 
 FAILED = frozenset(f"TASK_{state}" for state in ("FAILED", "LOST", "ERROR", "DROPPED", "GONE"))
 """The task states that mean a failure, after which the framework starts a replacement."""

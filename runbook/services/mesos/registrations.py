@@ -20,7 +20,7 @@ from runbook.services.common.daemon.addresses import ips_of
 from runbook.services.common.machines import without_port
 from runbook.services.mesos.client import State
 from runbook.services.mesos.election import address_of
-from runbook.services.mesos.host_slaves import slaves_by_host
+from runbook.services.mesos.host_names import slaves_by_host
 from runbook.services.mesos.model import ClusterState, SlaveRecord
 from runbook.services.mesos.tables import attributes_text
 from runbook.site import Role, Site

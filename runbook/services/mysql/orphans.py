@@ -5,6 +5,8 @@ Sources: 'Troubleshooting InnoDB Data Dictionary Operations' and 'Mapping of Ide
 """
 
 import re
+from collections.abc import Collection
+from datetime import UTC, datetime
 
 from runbook.services.mysql.console import SqlConsole
 from runbook.services.mysql.items import SqlItem
@@ -49,3 +51,22 @@ def _decode_file_name(file_name: str) -> str:
 def encode_file_name(sql_name: str) -> str:
     """Return the name of a table's files or a database's directory."""
     return re.sub(r"[^A-Za-z0-9_]", lambda match: f"@{ord(match[0]):04x}", sql_name)
+
+
+def keep_table_files(console: SqlConsole, tables: Collection[SqlItem]) -> list[str]:
+    """Give each file of these tables a second name in the data directory, and return the names. Raises StepFailed.
+
+    No dump can save the files of a corrupt table, or those without a .frm file. The names lie outside the database's
+    directory, which they would keep from being dropped. With their suffix, no server takes them for a tablespace.
+    """
+    if not tables:
+        return []
+    [[directory]] = console.rows("SELECT @@datadir;")
+    patterns = (f"{_match_file_name(table.database)}/{_match_file_name(table.name)}[.#]*" for table in tables)
+    suffix = f"before-restore-{datetime.now(UTC):%Y%m%dT%H%M%S.%fZ}"
+    return console.server.link_files(directory, sorted(patterns), suffix)
+
+
+def _match_file_name(sql_name: str) -> str:
+    """Return the shell pattern of a name's file. A letter beyond ASCII has a code of two or four characters."""
+    return "".join(encode_file_name(letter) if letter.isascii() else "@??*" for letter in sql_name)

@@ -19,8 +19,7 @@ from runbook.errors import RunbookError, ServiceError
 from runbook.hosts.ssh.shell import quote
 from runbook.run.chapter import section
 from runbook.services.common.drills import RememberedDrill, why_off
-from runbook.services.common.sections import check_selected, record_unavailable
-from runbook.services.common.systems import with_systemd
+from runbook.services.common.sections import check_selected, record_unavailable, with_systemd
 from runbook.services.docker.daemon import DockerDaemon
 from runbook.services.marathon.apps.chapter import TITLE, ChapterWithApps
 from runbook.services.registry import checks, steps, trust

@@ -19,7 +19,7 @@ from runbook.hosts.facts.units import ManagerEnvironment, Unit
 from runbook.operations.backup.software.coverage import lacking
 from runbook.operations.backup.software.inventory import HostSoftware
 from runbook.services.common.daemon.steps import BlockUnitStart
-from runbook.services.common.systems import require_systemd
+from runbook.services.common.sections import require_systemd
 from runbook.services.common.versions import version_numbers, without_distribution
 from runbook.services.marathon.instances.stalls import EVENTS, is_stalled
 from runbook.services.platform.rules.versions import packages

@@ -17,7 +17,7 @@ from runbook.records.summary import Summary
 from runbook.run.chapter import Chapter
 from runbook.run.resuming.scope import Scope
 from runbook.services.common.rules.daemon import ROLLOUT
-from runbook.services.common.systems import require_systemd
+from runbook.services.common.sections import require_systemd
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.master.guards import require_quorum_of_read_only
 from runbook.services.zookeeper.config import ZooCfg, server_lines

@@ -21,7 +21,7 @@ from runbook.services.mysql.dumps import ContainedServer
 from runbook.services.mysql.items import UNFINISHED, ItemState, SqlItem, creation_order, identifier
 from runbook.services.mysql.leftovers import drop_staging, lifted, mark_unfinished, staged
 from runbook.services.mysql.locks import VANISHED, lock_tables
-from runbook.services.mysql.table_files import keep_table_files
+from runbook.services.mysql.orphans import keep_table_files
 from runbook.store.attempts import ItemChange
 
 

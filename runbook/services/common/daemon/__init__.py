@@ -21,6 +21,6 @@ slave and Marathon share those of this package, and differ only in their `flag_s
 A crash would activate a setting as soon as it is written. So ZooKeeper and Docker put the gates of `settings_to_write`
 on the step that writes; `ConfiguredDaemon` has them itself, and withholds the files until they are approved.
 
-For flags, `desired` has what the parameters ask for, `refusals` and `znodes` what stops a whole role, and `foreign` and
-`drift` what others have changed.
+For flags, `desired` has what the parameters ask for, `refusals` and `znodes` what stops a whole role, and `drift` what
+others have changed.
 """

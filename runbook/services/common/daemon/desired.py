@@ -19,9 +19,8 @@ from runbook.hosts.facts import HostFacts
 from runbook.secrets.words import names_secret
 from runbook.services.common.daemon.flag_source import SETTING_VARIABLES, ConfiguredFlag, FlagSource
 from runbook.services.common.daemon.flags import Flags
-from runbook.services.common.daemon.foreign import foreign_flags
 from runbook.services.common.daemon.protection import with_digest
-from runbook.services.common.daemon.running import in_force
+from runbook.services.common.daemon.running import foreign_flags, in_force
 from runbook.services.common.daemon.settings import Setting
 from runbook.site import HostParameters, Site
 from runbook.site.as_found import FLAGS, flag_entry, found_flags

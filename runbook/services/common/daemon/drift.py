@@ -15,8 +15,7 @@ from runbook.hosts.facts.processes import Processes
 from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.services.common.daemon.flag_source import FlagSource
 from runbook.services.common.daemon.flags import Flags
-from runbook.services.common.daemon.foreign import foreign_flags
-from runbook.services.common.daemon.running import in_force
+from runbook.services.common.daemon.running import foreign_flags, in_force
 from runbook.steps.units import ReportOnlyStep, SafePaths
 
 

@@ -10,9 +10,8 @@ that its next start would read. They do not contact the host, and change nothing
 
 import re
 
-from runbook.services.common.daemon.flag_source import ZK_FILE, ConfiguredFlag
+from runbook.services.common.daemon.flag_source import SETTING_VARIABLES, ZK_FILE, ConfiguredFlag, FlagSource
 from runbook.services.common.daemon.flags import Flags, is_computed_again
-from runbook.services.common.daemon.foreign import foreign_flags
 from runbook.services.common.daemon.hiding import shown
 from runbook.services.common.daemon.launch import MANAGER, DaemonProcess
 from runbook.services.common.daemon.settings import SettingStates
@@ -169,3 +168,23 @@ def _parse_open_files(limits: str) -> str:
     """Return the soft limit of open files in the arguments of `ulimit`; empty if they set none."""
     match = re.search(r"(?:^|\s)-S?n\s*(\d+)", limits)
     return match[1] if match else ""
+
+
+def foreign_flags(flags: Flags, allowed: frozenset[str] = frozenset()) -> list[ConfiguredFlag]:
+    """Return the foreign flags and variables of the next start that are not `allowed`."""
+    if flags.uses_script:
+        foreign = [flag for flag in flags.assigned if _is_foreign_to_script(flag, flags.source)]
+    else:
+        foreign = [flag for flag in flags.upcoming.values() if flag.is_flag and flag.name not in flags.source.own]
+    return [flag for flag in foreign if not flag.is_among(allowed)]
+
+
+def _is_foreign_to_script(flag: ConfiguredFlag, source: FlagSource) -> bool:
+    """Return whether a setting affects the daemon, and neither the package nor the runbook put it there."""
+    if flag.path == MANAGER:
+        return flag.is_flag or re.fullmatch(f"LD_.+|{SETTING_VARIABLES}", flag.name) is not None
+    if flag.name in source.own:
+        return flag.path in source.defaults and flag.origin != source.home(flag.name, None).origin
+    has_effect = flag.is_flag or not (source.flag_of(flag.name) or flag.name.startswith(source.no_flags))
+    is_shipped = source.shipped.get(flag.origin) == flag.value
+    return has_effect and source.reads(flag.path) and not is_shipped

@@ -34,14 +34,13 @@ from runbook.services.common.daemon.costs import (
 )
 from runbook.services.common.daemon.flag_source import ZK_FILE, Edit, FlagSource
 from runbook.services.common.daemon.flags import Flags
-from runbook.services.common.daemon.foreign import foreign_flags
 from runbook.services.common.daemon.restart import (
     RestartReasons,
     add_restart_gates,
     find_restart_reasons,
     settings_to_activate,
 )
-from runbook.services.common.daemon.running import running_differences, unloaded_from
+from runbook.services.common.daemon.running import foreign_flags, running_differences, unloaded_from
 from runbook.services.common.daemon.settings import DesiredSettings
 from runbook.steps import Service
 from runbook.steps.installing import MESOS, from_packages, installed_as, package_manager, unpackaged

@@ -16,7 +16,7 @@ from runbook.services.marathon.apps.data import RESTART_STATEFUL
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.normal_form import image_of
 from runbook.services.marathon.questions import defined_apps, defined_pods
-from runbook.services.versions import images
+from runbook.services.versions.table import version_of_tag
 from runbook.site import Site
 from runbook.site.values import with_tag
 from runbook.steps.images import Image, familiar
@@ -28,7 +28,11 @@ def image_step(site: Site, key: str) -> Image:
     Replacing the image of an app with data needs the gate `restart-stateful-app`. For MySQL it is refused under a tag
     such as `mysql:8`, which may move to another minor version.
     """
-    return replace(images.image_step(site, key), guard=partial(guard_replacement, site))
+    step = replace(Image.of(site.image(key)), guard=partial(guard_replacement, site))
+    if key != site.mysql.image or version_of_tag(step.tag):
+        return step
+    harm = "at its next restart, MySQL would open its data with the new image, which may have another version"
+    return replace(step, irreplaceable=harm)
 
 
 def guard_replacement(site: Site, change: Change, tags: Collection[str]) -> Change:
@@ -36,7 +40,7 @@ def guard_replacement(site: Site, change: Change, tags: Collection[str]) -> Chan
 
     Raises StepFailed if MySQL's tag is among them, and does not name its version.
     """
-    mysql = images.image_step(site, site.mysql.image) if site.mysql.image in site.images else None
+    mysql = image_step(site, site.mysql.image) if site.mysql.image in site.images else None
     if mysql and mysql.irreplaceable and familiar(with_tag(mysql.tag)) in tags:
         hint = "save MySQL's image in an archive of its own, under a tag that begins with its version"
         raise StepFailed(

@@ -6,7 +6,7 @@ from dataclasses import replace
 from datetime import datetime
 from statistics import median
 
-from runbook._util.wording import first, plural
+from runbook._util.wording import first, number, plural
 from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule
 from runbook.cluster.causes.thresholds import Thresholds, share_of
 from runbook.hosts.facts import HostFacts
@@ -21,7 +21,6 @@ from runbook.services.marathon.rules.apps import SANDBOXES, last_failure
 from runbook.services.marathon.task_failures import BOARD
 from runbook.services.mesos.model import FAILED, ClusterState, MesosAmounts, SlaveRecord, TaskRecord
 from runbook.services.mesos.questions import leader_state, slave_hosts
-from runbook.services.mesos.resources import readable
 from runbook.views.findings import Finding, Severity
 from runbook.views.headroom import Gauge
 
@@ -104,7 +103,7 @@ def _judge_spare_amount(
         return
     percent = used / remaining * 100 if remaining > 0 else float("inf")
     severity = Severity.WARNING if percent > limits.capacity_percent else Severity.OK
-    in_use, left = readable(used), readable(max(remaining, 0.0))
+    in_use, left = number(used), number(max(remaining, 0.0))
     evidence = f"{in_use} {resource} in use, {left} without {lost}"
     if severity is Severity.WARNING:
         yield TOO_FULL.finding("", evidence)

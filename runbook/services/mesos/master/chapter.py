@@ -2,6 +2,7 @@
 
 import pandas as pd
 
+from runbook._util import wording
 from runbook.cluster.causes import Area
 from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome, CheckResult
@@ -9,15 +10,13 @@ from runbook.engine.results import ApplyResult
 from runbook.run.chapter import section
 from runbook.services.common import logs
 from runbook.services.common.daemon.reverting import name_leftover
-from runbook.services.common.sections import if_available, selected_for
-from runbook.services.common.systems import with_systemd
+from runbook.services.common.sections import if_available, selected_for, with_systemd
 from runbook.services.mesos.chapter import MesosChapter
 from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.log_lines import ELECTION
 from runbook.services.mesos.master.checks import masters_complete
 from runbook.services.mesos.master.daemon import MasterDaemon
 from runbook.services.mesos.questions import master_ensemble
-from runbook.services.mesos.resources import readable
 from runbook.services.mesos.tables import metrics_table, resources_table
 from runbook.services.syslog import steps as syslog
 from runbook.views.cells import NO_AMOUNT, Cell, to_cells
@@ -144,9 +143,8 @@ class MesosMasters(MesosChapter):
         named_leaders = {host: log.details.get("names the leader") for host, log in reached.items()}
         problems = []
         # In later versions of Mesos, the elected master does not name itself.
-        if unaware := [
-            host for host, log in logged.items() if not named_leaders[host] and "is elected" not in log.details
-        ]:
+        unaware = [host for host, log in logged.items() if not named_leaders[host] and "is elected" not in log.details]
+        if unaware:
             problems.append(f"the log of {', '.join(unaware)} names no leader")
         has_all_logs = not why_unlogged and len(managed) == len(self.members)
         blamed = unaware
@@ -158,9 +156,8 @@ class MesosMasters(MesosChapter):
         leaders = dict.fromkeys(filter(None, named_leaders.values()))
         frame = logs.draw_milestones(reached, self.program, ELECTION).cells
         hint = "wait for the election; then read mesos-master.WARNING and ERROR"
-        return CheckOutcome(
-            not problems, "; ".join(problems) or f"they name {', '.join(leaders) or 'the only master'}", frame, hint
-        ).blaming(*blamed)
+        text = "; ".join(problems) or f"they name {', '.join(leaders) or 'the only master'}"
+        return CheckOutcome(not problems, text, frame, hint).blaming(*blamed)
 
     @section("2.3", "One master leads")
     def check_leader(self) -> CheckResult:
@@ -211,4 +208,4 @@ def _format_table(frame: pd.DataFrame, caption: str) -> Table:
 def _format_amount(amount: float | None) -> Cell:
     if amount is None:
         return NO_AMOUNT
-    return Cell(readable(amount), amount, "float64")
+    return Cell(wording.number(amount), amount, "float64")

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule
 from runbook.cluster.cluster import question
-from runbook.services.mesos.host_slaves import slave_endpoints, slaves_by_host
+from runbook.services.mesos.host_names import slave_endpoints, slaves_by_host
 from runbook.services.mesos.log_causes import LOG, OF_THE_PAST
 from runbook.services.mesos.model import SlaveRecord
 from runbook.services.mesos.questions import is_down, leader_state, slave_hosts

@@ -20,7 +20,6 @@ from typing import Any, ClassVar
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.disks import Disk
 from runbook.hosts.facts.system import Capacity
-from runbook.services.mesos.resources import show
 from runbook.site.ports import PortRanges
 from runbook.site.resources import (
     Resources,
@@ -29,6 +28,7 @@ from runbook.site.resources import (
     parse_resources,
     resources_of_json,
     scalar,
+    show,
     value_of_json,
 )
 

@@ -6,8 +6,8 @@ from unittest.mock import Mock
 import pytest
 
 from runbook.engine.modes import Mode
+from runbook.services.mesos.master.checks import ignored_weights
 from runbook.services.mesos.master.steps import master_service
-from runbook.services.mesos.master.weights import ignored_weights
 from runbook.services.mesos.model import TaskRecord
 from runbook.services.mesos.slave.effect import Forecast
 from runbook.services.mesos.slave.forecast import forecast_host

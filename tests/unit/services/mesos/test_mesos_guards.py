@@ -20,8 +20,8 @@ from runbook.hosts.facts import Unknown
 from runbook.hosts.facts.logs import MatchingLines
 from runbook.hosts.presence import Presence
 from runbook.operations.drain import quorums
-from runbook.services.common.daemon.configured import in_place
 from runbook.services.mesos import configuration, steps
+from runbook.services.mesos.configuration import in_place
 from runbook.services.mesos.election import Election, MasterRecord, MasterView
 from runbook.services.mesos.ensemble import MasterEnsemble
 from runbook.services.mesos.master import guards as master_guards

@@ -2,9 +2,8 @@
 
 import pytest
 
-from runbook.services.mesos.resources import show
 from runbook.site.ports import PortRanges
-from runbook.site.resources import parse_attributes, parse_resources, resources_of_json
+from runbook.site.resources import parse_attributes, parse_resources, resources_of_json, show
 from tests.support.recorded.mesos import payload
 
 
