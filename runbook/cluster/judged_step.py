@@ -82,9 +82,7 @@ class JudgedStep(Restartable):
 
         judged = self._plan_with_judge(change, host, pending)
         self._judged = judged
-        if (
-            judged.review.chosen and judged.review.chosen != change.review.chosen
-        ):  # the step must install the version that was judged
+        if judged.review.chosen and judged.review.chosen != change.review.chosen:  # install the version that was judged
             change = self.step.with_choice(judged.review.chosen).plan_on(host, pending) or change
         change = change.as_irreversible(change.undo.irreversible or judged.undo.irreversible)
         return _copy_gates(judged, change)

@@ -227,11 +227,9 @@ class _Checker:
                 return self._convert_text(value, place)
             case _Kind.SWITCH:
                 switch = as_switch(value)
-                return (
-                    switch
-                    if isinstance(switch, bool)
-                    else self._refuse_type(place, value, "true or false", SWITCH_HINT)
-                )
+                if isinstance(switch, bool):
+                    return switch
+                return self._refuse_type(place, value, "true or false", SWITCH_HINT)
         return self._convert_number(value, shape, place)
 
     def _convert_mapping(self, value: Any, shape: Mapping[str, Any], place: Location) -> Any:

@@ -411,10 +411,8 @@ def offered_ports_are_open(site: OverridableSite, file: ParameterFile) -> Iterat
 @rule("mesos.slave.ports")
 def two_ports_are_no_range(site: OverridableSite, file: ParameterFile) -> Iterator[Violation]:
     """Yield a violation for each `mesos.slave.ports` that is a list of two numbers, and so may mean a range."""
-    for place, ranges in {
-        as_location("mesos.slave.ports"): site.mesos.slave.ports,
-        **_locate_offered_ports(site, file),
-    }.items():
+    offered = {as_location("mesos.slave.ports"): site.mesos.slave.ports, **_locate_offered_ports(site, file)}
+    for place, ranges in offered.items():
         numbers = [file.written.get((*place, position)) for position in range(2)]
         if all(numbers) and len(ranges) == len(ranges.spans) == 2:
             first, last = ranges

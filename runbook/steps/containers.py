@@ -177,9 +177,8 @@ class Container(Restartable):
 
         Raises StepFailed if something else holds a port, or a replacement would lose a kept setting.
         """
-        if later := once_docker_answers(
-            "create and start", host, _format_creation_diff(self._list_desired_settings({}))
-        ):
+        diff = _format_creation_diff(self._list_desired_settings({}))
+        if later := once_docker_answers("create and start", host, diff):
             return later
         if image := host.value(InspectedImage(self.image)):
             desired = self._list_desired_settings(image.config) | {"image": f"{self.image} {image.id}"}
@@ -549,10 +548,8 @@ class ServiceContainer(Container):
         if "restart" in differences and starting_units(host, self.name):
             kept.add("restart")
         host_config = inspected["HostConfig"]
-        current, desired = (
-            _list_port_settings(host_config),
-            {f"port {outside}": f"{inside}/tcp" for outside, inside in self.ports.items()},
-        )
+        current = _list_port_settings(host_config)
+        desired = {f"port {outside}": f"{inside}/tcp" for outside, inside in self.ports.items()}
         is_published = all(current.get(key, "").startswith(inside) for key, inside in desired.items())
         for key in (key for key in differences if key.startswith("port ")):
             is_service_port = key in desired or current[key].startswith(tuple(desired.values()))

@@ -306,9 +306,7 @@ def _are_inherited(hosts: Hosts, steps: Callable[[HostParameters], list[FactStep
                 needed.setdefault(step, []).append(host.name)
     if {image.sha256 for image in needed} != {UNKNOWN_SHA256}:
         return False
-    answers = (
-        answer for image, names in needed.items() for answer in hosts.only(*names).examine(image.exists_on).values()
-    )
+    answers = (*hosts.only(*names).examine(image.exists_on).values() for image, names in needed.items())
     return all(answer is True for answer in answers)
 
 

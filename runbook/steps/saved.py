@@ -133,9 +133,9 @@ class Dependencies(FactStep):
 def java(site: Site) -> tuple[FactStep, ...]:
     """Return the step that installs the saved Java on a host without any; none if no Java is saved."""
     software = site.saved_software
-    return (
-        (Dependencies("Java", software, software.contents.java, "java"),) if software and software.contents.java else ()
-    )
+    if not (software and software.contents.java):
+        return ()
+    return (Dependencies("Java", software, software.contents.java, "java"),)
 
 
 def dependencies(site: Site, name: str, version: str) -> tuple[FactStep, ...]:

@@ -104,10 +104,8 @@ class PackagedUnit(ReportOnlyStep):
         return (Unit(self.unit), PackageFiles(self.package), *verified)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        if (
-            from_packages(host, PackageFiles(self.package)) is None
-            and (host.value(Unit(self.unit)) or NO_UNIT).fragment
-        ):
+        is_unpackaged = from_packages(host, PackageFiles(self.package)) is None
+        if is_unpackaged and (host.value(Unit(self.unit)) or NO_UNIT).fragment:
             return Change(f"not evaluated: no package {self.package} to compare it with", kept=True, is_evaluated=False)
         differences = self._find_drift_since_adoption(host)
         if not differences:

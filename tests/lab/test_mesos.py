@@ -43,7 +43,7 @@ def test_daemons_have_the_flags_of_the_document(lab: Lab, ask: Ask, site: Site) 
         advertised = {f"--ip={node.address}", f"--hostname={node.address}", "--work_dir=/var/lib/mesos"}
         assert {"--port=8150", "--quorum=2", "--containerizers=docker,mesos", *advertised} <= set(flags.splitlines())
         assert ask(node, "systemctl is-enabled mesos-master mesos-slave").split() == ["enabled", "enabled"]
-    slaves = masters_of(site).state()["slaves"]
+    slaves = masters_of(site).leader().state()["slaves"]
     assert {slave["hostname"] for slave in slaves} == {node.address for node in lab.nodes}
     assert {slave["resources"]["ports"] for slave in slaves} == {"[8401-8599, 8601-9100]"}
 

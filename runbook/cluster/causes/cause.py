@@ -65,12 +65,16 @@ class KnownCause:
     on_host: str = ""
     kind: Kind = Kind.ROOT
     severity: Severity = Severity.PROBLEM
-    pattern: re.Pattern[str] | None = None
+    pattern: str = ""
     at_least: int = 1
-    ended_by: re.Pattern[str] | None = None
+    ended_by: str = ""
     is_planned: bool = False
     basis: Basis = Basis.READING
     follows: Area | None = None
+
+    def search(self, text: str) -> re.Match[str] | None:
+        """Return the first match of `pattern`; None also for a cause without one."""
+        return re.search(self.pattern, text) if self.pattern else None
 
     def finding(
         self,
@@ -117,13 +121,13 @@ def in_general(template: str, values: Mapping[str, object] | None = None) -> str
 
 def logged(lines: Iterable[str], causes: Iterable[KnownCause]) -> Iterator[tuple[KnownCause, str]]:
     """Yield the causes that log lines reveal, in the order of their first lines, each with its last line, masked."""
-    patterns = [(cause, cause.pattern) for cause in causes if cause.pattern]
+    patterns = [(cause, re.compile(cause.pattern)) for cause in causes if cause.pattern]
     matches: dict[KnownCause, list[str]] = {}
     for line in lines:
         for cause, pattern in patterns:
             if pattern.search(line):
                 matches.setdefault(cause, []).append(line)
-            elif cause in matches and cause.ended_by and cause.ended_by.search(line):
+            elif cause in matches and cause.ended_by and re.search(cause.ended_by, line):
                 del matches[cause]
     for cause, matching in matches.items():
         if len(matching) >= cause.at_least:
@@ -132,7 +136,7 @@ def logged(lines: Iterable[str], causes: Iterable[KnownCause]) -> Iterator[tuple
 
 def _fill_in_hint(template: str, values: Mapping[str, object]) -> str:
     """Fill in a hint. Within a command in backticks the values are quoted, unless one is the whole command."""
-    texts = {name: _join_with_commas(value) for name, value in values.items()}
+    texts = {name: ", ".join(_list_as_strings(value)) for name, value in values.items()}
     words = {name: _join_for_shell(value) for name, value in values.items()}
     parts = re.split(r"(`[^`]*`)", template)
     return "".join(part.format_map(words if re.match(r"`[^{]", part) else texts) for part in parts)
@@ -146,7 +150,3 @@ def _list_as_strings(value: object) -> list[str]:
 
 def _join_for_shell(value: object) -> str:
     return shlex.join(_list_as_strings(value))
-
-
-def _join_with_commas(value: object) -> str:
-    return ", ".join(_list_as_strings(value))

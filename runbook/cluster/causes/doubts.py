@@ -154,7 +154,7 @@ def _drop_advice_to_start(gap: Gap) -> Gap:
 
 def _build_no_access_finding(gaps: Sequence[Gap]) -> Finding:
     hosts = list(dict.fromkeys(gap.host for gap in gaps if gap.host))
-    targets = dict.fromkeys(_name_target(gap) for gap in gaps if gap.host)
+    targets = dict.fromkeys("SSH" if gap.area is Area.HOST else gap.area for gap in gaps if gap.host)
     cause = NO_ACCESS.cause
     if targets:
         cause += f" ({', '.join(targets)})"
@@ -166,7 +166,3 @@ def _build_no_access_finding(gaps: Sequence[Gap]) -> Finding:
             evidence += f"; likewise {first(hosts[1:], 4)}"
         finding = NO_ACCESS.finding("", evidence, involves=hosts, hint=gaps[0].hint)
     return replace(finding, cause=cause)
-
-
-def _name_target(gap: Gap) -> str:
-    return "SSH" if gap.area is Area.HOST else gap.area

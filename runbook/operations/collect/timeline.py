@@ -31,7 +31,7 @@ EVENTS: Mapping[str, tuple[KnownCause, ...]] = {
             "the kernel killed a process for lack of memory",
             hint="raise `mem` of the app if it was a task; otherwise add memory to the host: see processes.txt",
             source="Linux, mm/oom_kill.c",
-            pattern=re.compile(r"Killed process \d+"),
+            pattern=r"Killed process \d+",
         ),
     ),
     "systemd": (
@@ -40,14 +40,14 @@ EVENTS: Mapping[str, tuple[KnownCause, ...]] = {
             "systemd marked a unit as failed",
             hint="read the unit's preceding lines in journal.txt",
             source="the lines of systemd in the journal",
-            pattern=re.compile(r"entered failed state|Failed with result"),
+            pattern=r"entered failed state|Failed with result",
         ),
         KnownCause(
             "event.clock-set",
             "the clock of the host was set",
             hint="start chronyd or ntpd, which correct the clock in small steps: a jump can expire sessions",
             source="the lines of systemd in the journal",
-            pattern=re.compile(r"Time has been changed"),
+            pattern=r"Time has been changed",
         ),
     ),
 }
@@ -157,7 +157,7 @@ def incidents(site: Site, host: str, sources: Iterable[SourceOutput], clock: Hos
             kind = next((kind for kind in known if program.startswith(kind)), "")
             if not kind or any(part in line for part in _NO_COMPLAINT):
                 continue
-            failure = next((cause for cause in known[kind] if cause.pattern and cause.pattern.search(line)), None)
+            failure = next((cause for cause in known[kind] if cause.search(line)), None)
             if (
                 failure is None
                 or (moment := _find_line_time(clock, lines[max(0, position - FRAMES) : position + 1])) is None

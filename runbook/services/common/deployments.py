@@ -62,9 +62,9 @@ def _check_instance(site: Site, host: HostParameters) -> CheckOutcome:
         with protection.endpoint(url, name=f"marathon on {host.name}", timeouts=_TIMEOUTS) as endpoint:
             answer = endpoint.request("GET", "/v2/deployments", expect=range(200, 600))
     except ServiceError as error:
-        return (
-            _DOWN if presence_of(error) is Presence.ABSENT else _build_unknown_outcome(error.message).blaming(host.name)
-        )
+        if presence_of(error) is Presence.ABSENT:
+            return _DOWN
+        return _build_unknown_outcome(error.message).blaming(host.name)
     if "could not determine the current leader" in answer.text.lower():
         return _NO_LEADER
     deployments = answer.json_or_none()

@@ -16,6 +16,7 @@ from runbook.hosts.facts.firewall import FilterRule, FilterRules, FilterTable, P
 from runbook.hosts.facts.names import NameAddresses
 from runbook.hosts.facts.reaching import ConnectionFault
 from runbook.hosts.ssh.connection import OPENING
+from runbook.services.common.machines import is_numeric
 from runbook.site import HostParameters
 
 Route = tuple[str, str, int]
@@ -192,7 +193,7 @@ def _describe_blocked(blocked: Sequence[Link]) -> CheckOutcome:
 
 def address_of(asking: HostFacts, host: HostParameters) -> str:
     """Return the IPv4 address of `host` as the host `asking` resolves it; empty if it cannot."""
-    if host.address.replace(".", "").isdigit():
+    if is_numeric(host.address):
         return host.address
     answer = asking[NameAddresses(host.address)]
     return answer.value.addresses[0] if isinstance(answer, Found) else ""

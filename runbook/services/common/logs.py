@@ -16,7 +16,7 @@ from runbook.engine.hosts import Hosts
 from runbook.hosts.facts import Found, HostFacts, Unknown
 from runbook.hosts.facts.files import LinkStatus, PathStatus
 from runbook.hosts.facts.logs import JournalLines, LogEnd, MatchingLines
-from runbook.hosts.facts.processes import Process
+from runbook.hosts.facts.processes import Process, started_at
 from runbook.hosts.facts.system import Clock
 from runbook.secrets import mask
 from runbook.services.common.daemon.directories import DaemonDirectories
@@ -81,9 +81,8 @@ def _measure_uptime(host: HostFacts, directory: LogDirectory) -> float:
 def links(hosts: Hosts, directory: LogDirectory, program: str) -> Table:
     """Return a table of a program's log links on each host: the file that each points to, its size and last change."""
     rows: list[tuple[str, ...]] = []
-    for host, files in hosts.examine(
-        lambda host: list(_list_link_rows(host, _resolve_log_directory(host, directory), program))
-    ).items():
+    answers = hosts.examine(lambda host: list(_list_link_rows(host, _resolve_log_directory(host, directory), program)))
+    for host, files in answers.items():
         if isinstance(files, Unknown):
             rows.append((host, "", "", Cell(str(files), None, TIME), ""))
         else:

@@ -106,7 +106,6 @@ class DockerSnapshot:
 
     @classmethod
     def take(cls, site: Site, daemons: Mapping[str, DaemonState]) -> DockerSnapshot:
-        """Return a snapshot of the given `daemons` and of Marathon's current tasks."""
         return cls(daemons, MarathonTasks.ask(site))
 
     def recovered(self, hosts: Hosts, host: HostParameters) -> CheckOutcome:
@@ -157,9 +156,8 @@ class DockerSnapshot:
             return outcome
         # An app that lacked tasks before this run restarted the host need not have all of them afterwards.
         is_restart_of_this_run = self.daemons[host.name].awaited is None and not self.tasks.problem
-        if missing := _describe_missing_workload(
-            now, now.awaited, ask, self.tasks.running if is_restart_of_this_run else None
-        ):
+        counts = self.tasks.running if is_restart_of_this_run else None
+        if missing := _describe_missing_workload(now, now.awaited, ask, counts):
             hint = (
                 f"see `docker ps -a` and `docker logs` on {host.name}, and Marathon's deployments; "
                 f"if this is intended, remove {AWAITED} there"

@@ -224,11 +224,6 @@ def container_records(answers: Mapping[str, HostContainers | Missing | Unknown])
     ]
 
 
-def containers(hosts: Hosts) -> pd.DataFrame:
-    """Return `docker ps` of all hosts that answer, with the Marathon task of each container (<NA> if it has none)."""
-    return containers_frame(container_records(hosts.examine(containers_on)))
-
-
 def containers_frame(records: Sequence[ContainerRecord]) -> pd.DataFrame:
     return pd.DataFrame(records, columns=ContainerRecord._fields, dtype="string").rename(columns={"name": "container"})
 

@@ -13,20 +13,15 @@ from runbook.views.findings import Finding
 BOARD = "runbook board SITE"
 
 
+def define_app_cause(name: str, cause: str, hint: str, source: str, kind: Kind = Kind.EFFECT) -> KnownCause:
+    return KnownCause(f"app.{name}", cause, hint=hint, source=source, command=BOARD, kind=kind)
+
+
 def _define_logged_cause(
     name: str, cause: str, pattern: str, hint: str, source: str, follows: Area | None = None
 ) -> KnownCause:
     """Return a cause that is recognized by `pattern` in a task's status, stderr or log."""
-    return KnownCause(
-        f"app.{name}",
-        cause,
-        hint=hint,
-        source=source,
-        command=BOARD,
-        kind=Kind.EFFECT,
-        pattern=re.compile(pattern) if pattern else None,
-        follows=follows,
-    )
+    return replace(define_app_cause(name, cause, hint, source), pattern=pattern, follows=follows)
 
 
 OUT_OF_MEMORY = _define_logged_cause(
@@ -122,37 +117,33 @@ REVEALED = (
 """The causes that a line reveals. Of several, the first counts."""
 
 
-def _define_status_cause(name: str, cause: str, hint: str, source: str) -> KnownCause:
-    return KnownCause(f"app.{name}", cause, hint=hint, source=source, command=BOARD, kind=Kind.EFFECT)
-
-
-KILLED = _define_status_cause(
+KILLED = define_app_cause(
     "killed",
     "tasks are killed",
     "a restart of Docker and `docker kill` cause this too. Only if dmesg on {host} shows oom-killer, raise mem of "
     "{app}, which is {mem} MB",
     "bash(1): the exit status 137 is 128 + SIGKILL",
 )
-NO_COMMAND = _define_status_cause(
+NO_COMMAND = define_app_cause(
     "command-not-found",
     "the command of the app is missing or not executable",
     "correct the command of {app}, or provide that program in its image, in its sandbox or on {host}",
     "bash(1), docker-run(1): exit statuses 126 and 127",
 )
-NO_EXECUTOR = _define_status_cause(
+NO_EXECUTOR = define_app_cause(
     "executor-ends",
     "tasks end without a reason in their status",
     "read the slave's log on {host}, where Mesos 0.28 gives the cause: for instance a reboot, or a Docker task on a "
     "slave without the containerizer docker",
     "Mesos 0.28.0, src/slave/slave.cpp",
 )
-LOST = _define_status_cause(
+LOST = define_app_cause(
     "task-lost",
     "a task is lost with its slave",
     "start {host} and its slave, or wait until Marathon replaces the task",
     "Mesos 0.28.0, docs/high-availability-framework-guide.md",
 )
-FAILS = _define_status_cause(
+FAILS = define_app_cause(
     "tasks-fail",
     "tasks fail",
     "correct the command, settings or image of {app}; the board shows stdout and stderr of its ended tasks",
@@ -183,7 +174,7 @@ def explain_failure(
         evidence = f"{failure['state']}: pull of {values['image']}: {output} ({failure['taskId']}){note}"
         return _find_pull_cause(output).finding(failure["host"], evidence, involves=(), severity=None, **values)
     printed = [line.strip() for line in stderr if line.strip() and not _OF_MESOS.match(line)]
-    if cause in lines_by_cause and cause.pattern and not cause.pattern.search(message):
+    if cause in lines_by_cause and cause.pattern and not cause.search(message):
         evidence = f"{failure['state']}: {lines_by_cause[cause]}"
     else:
         evidence = f"{failure['state']}: {message}"

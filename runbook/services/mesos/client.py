@@ -255,10 +255,6 @@ class Masters(HttpClient):
         """Return the state of the cluster from its leader. Raises `NoLeader` if there is none."""
         return self.leader().cluster()
 
-    def state(self) -> State:
-        """Return the same as `cluster`, as JSON with all fields."""
-        return self.leader().state()
-
 
 class MesosSlave(_Daemon):
     """A client for one slave."""

@@ -22,6 +22,7 @@ from runbook.services.common.daemon.desired import declared_settings
 from runbook.services.common.daemon.directories import DaemonDirectories
 from runbook.services.common.daemon.flag_source import is_variable
 from runbook.services.common.daemon.hiding import hidden, shown
+from runbook.services.common.daemon.settings import SECONDS
 from runbook.services.common.daemon.spellings import same_machines
 from runbook.services.common.daemon.znodes import MESOS
 from runbook.services.mesos.wrapper import COMMON, DEFAULT_PORTS, LISTS, MesosWrapper, same_value, spellings_of
@@ -233,24 +234,12 @@ def slave_warnings(flags: Mapping[str, str], *, ports: PortRanges, open_ports: P
         )
 
 
-_UNITS: Mapping[str, timedelta] = {
-    "ns": timedelta(0),  # too short to matter here, but Mesos writes a duration of zero as 0ns
-    "us": timedelta(microseconds=1),
-    "ms": timedelta(milliseconds=1),
-    "secs": timedelta(seconds=1),
-    "mins": timedelta(minutes=1),
-    "hrs": timedelta(hours=1),
-    "days": timedelta(days=1),
-    "weeks": timedelta(weeks=1),
-}
-
-
 def duration(text: str) -> timedelta:
     """Parse a duration as in the flags of Mesos, such as `5mins` or `1.5hrs`. Raises ValueError for anything else."""
     match = re.fullmatch(r"(\d+(?:\.\d+)?)([a-z]+)", text.strip())
-    if match is None or match[2] not in _UNITS:
-        raise ValueError(f"{text!r} is not a duration such as 5mins ({', '.join(_UNITS)})")
-    return float(match[1]) * _UNITS[match[2]]
+    if match is None or match[2] not in SECONDS:
+        raise ValueError(f"{text!r} is not a duration such as 5mins ({', '.join(SECONDS)})")
+    return timedelta(seconds=float(match[1]) * SECONDS[match[2]])
 
 
 def flag_differences(

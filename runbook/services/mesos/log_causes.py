@@ -1,7 +1,5 @@
 """The causes that the logs of masters and slaves reveal. Those of a failing task are in `marathon.task_failures`."""
 
-import re
-
 from runbook.cluster.causes import Kind, KnownCause
 from runbook.services.mesos.log_lines import DESTROYED
 from runbook.views.findings import ApplyCommand
@@ -24,7 +22,7 @@ LOOPBACK = KnownCause(
     "unless as_found or improvements.libprocess_ip keeps it unset",
     command=apply("{chapter}"),
     source=f"{_RECORDED}: slave-incompatible-resources.log",
-    pattern=re.compile(r"(?:Slave|Agent|Master|Scheduler driver) bound to loopback interface"),
+    pattern=r"(?:Slave|Agent|Master|Scheduler driver) bound to loopback interface",
 )
 ANSWERS_LOST = KnownCause(
     "mesos.answers-lost",
@@ -32,7 +30,7 @@ ANSWERS_LOST = KnownCause(
     hint="check that the masters reach the host's address, which chapters 3 and 4 set as ip and LIBPROCESS_IP",
     on_host=LOG,
     source="Mesos, src/master/master.cpp",
-    pattern=re.compile(r"already (?:registered|subscribed), resending acknowledgement"),
+    pattern=r"already (?:registered|subscribed), resending acknowledgement",
     kind=Kind.EFFECT,
     at_least=3,
 )
@@ -43,7 +41,7 @@ FLAG_TWICE = KnownCause(
     "/etc/default/mesos-master",
     on_host=FLAG_FILES,
     source="stout, flags.hpp; Mesosphere's mesos-init-wrapper",
-    pattern=re.compile(r"Duplicate flag '|is already loaded via name '"),
+    pattern=r"Duplicate flag '|is already loaded via name '",
 )
 UNKNOWN_FLAG = KnownCause(
     "mesos.unknown-flag",
@@ -51,7 +49,7 @@ UNKNOWN_FLAG = KnownCause(
     hint="move that file out of /etc/{program}",
     on_host=FLAG_FILES,
     source="stout, flags.hpp; Mesosphere's mesos-init-wrapper",
-    pattern=re.compile(r"Failed to load unknown flag '"),
+    pattern=r"Failed to load unknown flag '",
 )
 INVALID_FLAG = KnownCause(
     "mesos.invalid-flag",
@@ -59,7 +57,7 @@ INVALID_FLAG = KnownCause(
     hint="correct the file or the variable of the flag that the evidence names",
     on_host=FLAG_FILES,
     source="stout, flags.hpp; Mesos 1.11.0, src/master/master.cpp",
-    pattern=re.compile(r"Failed to load (?:non-boolean |boolean )?flag '|Invalid value '.*' for --"),
+    pattern=r"Failed to load (?:non-boolean |boolean )?flag '|Invalid value '.*' for --",
 )
 CANNOT_BIND = KnownCause(
     "mesos.cannot-bind",
@@ -67,7 +65,7 @@ CANNOT_BIND = KnownCause(
     hint="compare the address in the evidence with the host's address in the parameters, and with what listens there",
     on_host="ip addr; ss -ltnp",
     source="libprocess 1.11.0, src/process.cpp; java.net.BindException",
-    pattern=re.compile(
+    pattern=(
         r"Address already in use|Failed to bind.*Cannot assign requested address|Failed to obtain the IP address for"
     ),
     kind=Kind.EFFECT,
@@ -79,8 +77,8 @@ OF_BOTH = (
         hint="check that ZooKeeper has a quorum, and that {host} reaches its members",
         command=STATUS,
         source=f"{_RECORDED}: KEY-LOG-LINES.log",
-        pattern=re.compile(r"Timed out waiting to connect to ZooKeeper"),
-        ended_by=re.compile(r"Group process .*connected to ZooKeeper"),
+        pattern=r"Timed out waiting to connect to ZooKeeper",
+        ended_by=r"Group process .*connected to ZooKeeper",
         kind=Kind.EFFECT,
     ),
     KnownCause(
@@ -89,9 +87,7 @@ OF_BOTH = (
         hint="apply chapter {chapter}; for a slave of Apache's RPM, set mesos.packaging to apache",
         command=apply("{chapter}"),
         source="stout, flags.hpp; Mesos 1.11.0, src/master/main.cpp, src/slave/main.cpp",
-        pattern=re.compile(
-            r"is required, but it was not provided|Missing required option|--work_dir needed|specify --quorum"
-        ),
+        pattern=r"is required, but it was not provided|Missing required option|--work_dir needed|specify --quorum",
     ),
     KnownCause(
         "mesos.zk-url-invalid",
@@ -99,7 +95,7 @@ OF_BOTH = (
         hint="apply chapter {chapter}, which writes the file",
         command=apply("{chapter}"),
         source="Mesos 1.11.0, src/master/main.cpp, src/slave/main.cpp",
-        pattern=re.compile(r"Failed to create a master (?:detector|contender)|Error parsing ZooKeeper URL"),
+        pattern=r"Failed to create a master (?:detector|contender)|Error parsing ZooKeeper URL",
     ),
     KnownCause(
         "mesos.directory-denied",
@@ -108,9 +104,7 @@ OF_BOTH = (
         "{program} may write there",
         on_host=LOG,
         source="Mesos 1.11.0, src/master/main.cpp, src/slave/slave.cpp, src/logging/logging.cpp",
-        pattern=re.compile(
-            r"Failed to create (?:agent )?work directory|initialize logging: Failed to create directory"
-        ),
+        pattern=r"Failed to create (?:agent )?work directory|initialize logging: Failed to create directory",
         kind=Kind.EFFECT,
     ),
     LOOPBACK,
@@ -128,7 +122,7 @@ OF_MASTERS = (
         hint="start the other masters, and check that {host} reaches them",
         on_host=LOG,
         source="recorded from Mesos 0.28.0: KEY-LOG-LINES.log; mantl/mantl#1225",
-        pattern=re.compile(r"Failed to perform fetch within"),
+        pattern=r"Failed to perform fetch within",
         kind=Kind.EFFECT,
     ),
     KnownCause(
@@ -137,7 +131,7 @@ OF_MASTERS = (
         hint="start the missing masters; systemd restarts the leader that exited",
         on_host=LOG,
         source=f"{_RECORDED}: quorum-loss-leader-abort.log",
-        pattern=re.compile(r"Failed to perform store within"),
+        pattern=r"Failed to perform store within",
         kind=Kind.EFFECT,
     ),
     KnownCause(
@@ -146,7 +140,7 @@ OF_MASTERS = (
         hint="check the quorum of ZooKeeper and the network to it; systemd restarts the master as a standby",
         command=STATUS,
         source=f"{_RECORDED}: KEY-LOG-LINES.log",
-        pattern=re.compile(r"(?:Lost leadership|Lost candidacy|Conceded leadership).*committing suicide"),
+        pattern=r"(?:Lost leadership|Lost candidacy|Conceded leadership).*committing suicide",
         kind=Kind.EFFECT,
     ),
     KnownCause(
@@ -156,7 +150,7 @@ OF_MASTERS = (
         "not remove LOCK or the log",
         on_host="pgrep -a mesos-master",
         source="Mesos 1.11.0, src/log/replica.cpp",
-        pattern=re.compile(r"Failed to recover the log: .*LOCK"),
+        pattern=r"Failed to recover the log: .*LOCK",
     ),
     KnownCause(
         "mesos.replica-damaged",
@@ -164,7 +158,7 @@ OF_MASTERS = (
         hint="only while a quorum of the other masters runs: move replicated_log out of the work_dir on this host",
         on_host=LOG,
         source="Mesos 1.11.0, src/log/replica.cpp, src/log/leveldb.cpp",
-        pattern=re.compile(r"Failed to recover the log: (?:Corruption|Bad record|Failed to deserialize)"),
+        pattern=r"Failed to recover the log: (?:Corruption|Bad record|Failed to deserialize)",
     ),
     KnownCause(
         "mesos.removal-limit",
@@ -173,7 +167,7 @@ OF_MASTERS = (
         "gone for good",
         on_host=LOG,
         source="Mesos 1.11.0, src/master/master.cpp",
-        pattern=re.compile(r"Post-recovery (?:slave|agent) removal limit exceeded"),
+        pattern=r"Post-recovery (?:slave|agent) removal limit exceeded",
         kind=Kind.EFFECT,
     ),
     *OF_BOTH,
@@ -187,7 +181,7 @@ OF_SLAVES = (
         hint="if /sys/fs/cgroup/cgroup.controllers exists, boot the host with systemd.unified_cgroup_hierarchy=0",
         on_host="grep cgroup /proc/mounts",
         source="Mesos, src/linux/systemd.cpp and src/docker/docker.cpp",
-        pattern=re.compile(r"Failed to locate systemd cgroups hierarchy|Failed to find a mounted cgroups hierarchy"),
+        pattern=r"Failed to locate systemd cgroups hierarchy|Failed to find a mounted cgroups hierarchy",
     ),
     KnownCause(
         "mesos.slave-info-changed",
@@ -196,7 +190,7 @@ OF_SLAVES = (
         " loses, and asks for approval",
         command=apply(3),
         source=f"{_RECORDED}: slave-incompatible-*.log",
-        pattern=re.compile(r"Incompatible (?:slave|agent) info detected"),
+        pattern=r"Incompatible (?:slave|agent) info detected",
     ),
     KnownCause(
         "mesos.slave-returned",
@@ -204,7 +198,7 @@ OF_SLAVES = (
         hint="wait 20 s: systemd restarts it, and it registers with a new id",
         command=STATUS,
         source=f"{_RECORDED}: slave-reregister-after-removal.log",
-        pattern=re.compile(r"re-register after removal"),
+        pattern=r"re-register after removal",
         kind=Kind.EFFECT,
     ),
     KnownCause(
@@ -213,7 +207,7 @@ OF_SLAVES = (
         hint="check that a master leads, and that it reaches {host} at mesos.slave.port",
         on_host=LOG,
         source=f"{_RECORDED}: KEY-LOG-LINES.log",
-        pattern=re.compile(r"No pings from master received within"),
+        pattern=r"No pings from master received within",
         kind=Kind.EFFECT,
     ),
     KnownCause(
@@ -222,7 +216,7 @@ OF_SLAVES = (
         hint="compare its principal and secret with those in the file that --credentials of the master names",
         on_host=LOG,
         source="Mesos 1.11.0, src/slave/slave.cpp, src/sched/sched.cpp",
-        pattern=re.compile(r"Master (?:\S+ )?refused authentication"),
+        pattern=r"Master (?:\S+ )?refused authentication",
     ),
     KnownCause(
         "mesos.resources-invalid",
@@ -230,7 +224,7 @@ OF_SLAVES = (
         hint="apply chapter 3, which writes the flag from the parameters",
         command=apply(3),
         source="Mesos 1.11.0, src/slave/slave.cpp",
-        pattern=re.compile(r"Failed to determine (?:slave|agent) resources"),
+        pattern=r"Failed to determine (?:slave|agent) resources",
     ),
     KnownCause(
         "mesos.change-not-permitted",
@@ -239,7 +233,7 @@ OF_SLAVES = (
         " slave",
         command=apply(3),
         source="Mesos 1.11.0, src/slave/compatibility.cpp",
-        pattern=re.compile(r"Configuration change not permitted under"),
+        pattern=r"Configuration change not permitted under",
     ),
     KnownCause(
         "mesos.slave-needs-docker",
@@ -248,9 +242,7 @@ OF_SLAVES = (
         "log suggests that",
         on_host="systemctl status docker",
         source="Mesos 1.11.0, src/docker/docker.cpp, src/slave/slave.cpp",
-        pattern=re.compile(
-            r"(?:Timed out getting|Failed to get) docker version|Failed to perform recovery: .*docker.* ps "
-        ),
+        pattern=r"(?:Timed out getting|Failed to get) docker version|Failed to perform recovery: .*docker.* ps ",
         kind=Kind.EFFECT,
     ),
     KnownCause(
@@ -259,7 +251,7 @@ OF_SLAVES = (
         hint="raise docker.version to the version that the evidence names, and apply chapter 5",
         on_host="docker --version",
         source="Mesos 1.11.0, src/docker/docker.cpp",
-        pattern=re.compile(r"Insufficient version '.*' of Docker"),
+        pattern=r"Insufficient version '.*' of Docker",
     ),
     KnownCause(
         "mesos.no-systemd",
@@ -268,7 +260,7 @@ OF_SLAVES = (
         "mesos.slave.allowed_flags",
         on_host=LOG,
         source=f"{_RECORDED}: slave-systemd-support-exit1.log",
-        pattern=re.compile(r"Failed to locate systemd runtime directory"),
+        pattern=r"Failed to locate systemd runtime directory",
     ),
     KnownCause(
         "mesos.docker-version-unreadable",
@@ -276,7 +268,7 @@ OF_SLAVES = (
         hint="install the docker-engine package, which prints a plain version",
         on_host="docker --version",
         source="seen with Mesos 0.28.0 and Debian's docker.io",
-        pattern=re.compile(r"Failed to parse docker version"),
+        pattern=r"Failed to parse docker version",
     ),
     *OF_BOTH,
 )
@@ -290,7 +282,7 @@ OF_THE_PAST = (
         "enlarge that disk",
         on_host="df -h",
         source=f"{_RECORDED}: the form of the line, KEY-LOG-LINES.log; Mesos, src/slave/slave.cpp",
-        pattern=re.compile(r"Current disk usage (?:9\d|100)(?:\.\d+)?%"),
+        pattern=r"Current disk usage (?:9\d|100)(?:\.\d+)?%",
         kind=Kind.EFFECT,
     ),
     KnownCause(
@@ -300,7 +292,7 @@ OF_THE_PAST = (
         "or drain each slave before a restart",
         on_host="cat /proc/self/cgroup",
         source=f"{_RECORDED}: slave-restart-destroys-docker-task.log",
-        pattern=DESTROYED,
+        pattern=DESTROYED.pattern,
         kind=Kind.EFFECT,
     ),
     KnownCause(
@@ -309,7 +301,7 @@ OF_THE_PAST = (
         hint="check the load and network of the host; when the slave returns, it exits and starts again with a new id",
         on_host=LOG,
         source=f"{_RECORDED}: KEY-LOG-LINES.log",
-        pattern=re.compile(r"Removed slave .*: health check timed out|with message 'health check timed out'"),
+        pattern=r"Removed slave .*: health check timed out|with message 'health check timed out'",
         kind=Kind.EFFECT,
     ),
     KnownCause(
@@ -318,7 +310,7 @@ OF_THE_PAST = (
         hint="check the load and network of the host; the slave keeps its id when it returns",
         on_host=LOG,
         source="Mesos 1.11.0, src/master/master.cpp",
-        pattern=re.compile(r"Marked agent .* unreachable: health check timed out"),
+        pattern=r"Marked agent .* unreachable: health check timed out",
         kind=Kind.EFFECT,
     ),
 )

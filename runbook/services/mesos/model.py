@@ -240,7 +240,7 @@ class ClusterState(msgspec.Struct, frozen=True, dict=True):
     def tasks(self) -> Sequence[TaskRecord]:
         """The tasks of all frameworks that have not been completed."""
         lists = (tasks for framework in self.frameworks for tasks in (framework.tasks, framework.unreachable_tasks))
-        return [task for tasks in (*lists, self.orphan_tasks) for task in tasks]
+        return [*tasks for tasks in (*lists, self.orphan_tasks)]
 
     @cached_property
     def all_tasks(self) -> Sequence[TaskRecord]:
@@ -259,13 +259,6 @@ class ClusterState(msgspec.Struct, frozen=True, dict=True):
         ended = (task for framework in self.frameworks for task in framework.completed_tasks if task.state in FAILED)
         return sorted(ended, key=lambda task: task.ended or 0.0, reverse=True)
 
-    def slaves_at(self, expected: Collection[str] = ()) -> dict[str, SlaveRecord]:
-        """Return the slave at each IP address. Of several, one whose `ip:port` is `expected` counts.
-
-        Among equals the active one counts: a slave that registered again is listed beside its earlier registration.
-        """
-        ranked = sorted(self.slaves, key=lambda slave: (slave.endpoint in expected, slave.active))
-        return {slave.address: slave for slave in ranked}
 
     def framework(self, framework_id: str | None) -> FrameworkRecord | None:
         """Return the registered framework with this id, or None."""

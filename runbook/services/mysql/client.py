@@ -34,6 +34,7 @@ from runbook.errors import (
 from runbook.hosts.ssh.routes import Opener, open_connection
 from runbook.hosts.ssh.shell import heredoc, quote
 from runbook.secrets import Secret
+from runbook.services.mysql.items import identifier
 from runbook.site import Site
 
 CONNECT_TIMEOUT = 5
@@ -99,7 +100,7 @@ class MySqlSession:
         """Return the version, the databases, and the tables of those in `schemas`. Raises what `rows` raises."""
         databases = tuple(name for (name,) in self.rows("SHOW DATABASES"))
         tables = {
-            schema: tuple(name for (name,) in self.rows(f"SHOW TABLES FROM {_quote_identifier(schema)}"))
+            schema: tuple(name for (name,) in self.rows(f"SHOW TABLES FROM {identifier(schema)}"))
             for schema in schemas
             if schema in databases
         }
@@ -170,10 +171,6 @@ class MySqlServer:
         return connection
 
 
-def _quote_identifier(name: str) -> str:
-    return "`" + name.replace("`", "``") + "`"
-
-
 # in the container
 
 
@@ -185,7 +182,7 @@ def exec_script(container: str, port: int, account: Account, schemas: Iterable[s
     passed as the first line of standard input.
     """
     statements = ["SELECT '== version'; SELECT VERSION()", "SELECT '== databases'; SHOW DATABASES"]
-    statements += [f"SELECT '== {schema}'; SHOW TABLES FROM {_quote_identifier(schema)}" for schema in schemas]
+    statements += [f"SELECT '== {schema}'; SHOW TABLES FROM {identifier(schema)}" for schema in schemas]
     lines = [account.password.reveal(), *(f"{statement};" for statement in statements)]
     return _EXEC.format(
         container=quote(container),

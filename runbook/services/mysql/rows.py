@@ -27,11 +27,8 @@ def row_sum(console: SqlConsole, table: SqlItem, columns: Columns) -> RowSum:
     values = [(_build_value_sql(name, kind), kind) for name, kind in columns]
     terms = ["COUNT(*)", _build_checksum_sql(values)]
     if documents := [value for value, kind in values if kind == "json"]:
-        terms.append(
-            _build_checksum_sql(
-                [(_build_json_cast(value) if kind == "json" else value, kind) for value, kind in values]
-            )
-        )
+        cast = [(_build_json_cast(value) if kind == "json" else value, kind) for value, kind in values]
+        terms.append(_build_checksum_sql(cast))
         changes = (
             f"{value} <> {_build_json_cast(value)} OR MD5({value}) <> MD5({_build_json_cast(value)})"
             for value in documents

@@ -63,9 +63,8 @@ def scratch_server(hosts: Hosts, room: int) -> Iterator[ContainedServer]:
     with serving(session, serve_script(hosts.site, password), f"run {NAME}"):
         directory = find_data_directory(hosts.reading(host).value(InspectedContainer(NAME)))
         server = ContainedServer(session, NAME, _PORT, Account("root", password), is_scratch=True, directory=directory)
-        if problem := poll(
-            partial(_probe_server, server, hosts, host), until=lambda text: not text, seconds=START_TIMEOUT, interval=1
-        ):
+        probe = partial(_probe_server, server, hosts, host)
+        if problem := poll(probe, until=lambda text: not text, seconds=START_TIMEOUT, interval=1):
             raise NotReady(f"{NAME} does not answer: {problem}", "check the load and the memory of the host")
         free = server.free_bytes(DATA)
         if free < room:

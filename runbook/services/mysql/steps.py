@@ -176,11 +176,9 @@ class RetiredSecrets(FactStep):
 
     def preconditions(self, host: str, change: Change) -> Sequence[Precondition]:
         site = self.site
-        return (
-            ()
-            if site is None
-            else (Precondition(f"MySQL does not need {self.path}", lambda: self._check_unused(site)),)
-        )
+        if site is None:
+            return ()
+        return (Precondition(f"MySQL does not need {self.path}", lambda: self._check_unused(site)),)
 
     def _check_unused(self, site: Site) -> CheckOutcome:
         """Check that no Docker parameter of MySQL's app in Marathon names the file."""

@@ -43,11 +43,10 @@ class Certificate:
     ca: bytes
 
     @classmethod
-    def of(cls, site: Site, now: datetime | None = None) -> Certificate | None:
+    def of(cls, site: Site) -> Certificate | None:
         """Return the certificate of the site's registry, or None if the registry uses plain HTTP.
 
-        Raises ParameterError with every reason why Docker would refuse the certificate at the time `now` (default: the
-        current time).
+        Raises ParameterError with every reason why Docker would refuse the certificate now.
         """
         tls = site.registry.tls
         if site.registry.security != "tls" or tls is None or site.registry_address is None:
@@ -65,7 +64,7 @@ class Certificate:
                 refuse(field, f"cannot read {path}: {error.strerror}", "put the file there, or correct the path")
         if not problems:
             host = site.registry_address.rpartition(":")[0]
-            for field, message, hint in _find_problems(contents, tls.key, host, now or datetime.now(UTC)):
+            for field, message, hint in _find_problems(contents, tls.key, host, datetime.now(UTC)):
                 refuse(field, f"{getattr(tls, field)} {message}", hint)
         if problems:
             raise ParameterError(problems)

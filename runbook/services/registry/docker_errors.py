@@ -13,7 +13,7 @@ _NOT_FOUND = r"not found|manifest unknown"
 
 
 def _define_cause(name: str, pattern: str, cause: str, hint: str) -> KnownCause:
-    return KnownCause(f"pull.{name}", cause, hint=hint, source=SOURCE, pattern=re.compile(pattern))
+    return KnownCause(f"pull.{name}", cause, hint=hint, source=SOURCE, pattern=pattern)
 
 
 KNOWN: tuple[KnownCause, ...] = (
@@ -157,7 +157,7 @@ TASK_IDS = {
 
 
 def find_known(output: str) -> KnownCause | None:
-    return next((failure for failure in KNOWN if failure.pattern and failure.pattern.search(output)), None)
+    return next((failure for failure in KNOWN if failure.search(output)), None)
 
 
 def find_task_id(output: str) -> str | None:

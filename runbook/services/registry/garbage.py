@@ -464,11 +464,8 @@ def _check_files_kept(hosts: Hosts, digests: frozenset[str]) -> CheckOutcome:
     with Registry.of(hosts.site) as registry:
         files = StorageDirectory(hosts).read(registry)
     if files.unavailable:
-        return CheckOutcome(
-            False,
-            files.unavailable,
-            hint="check that the registry's host answers over SSH, and that its container runs",
-        )
+        hint = "check that the registry's host answers over SSH, and that its container runs"
+        return CheckOutcome(False, files.unavailable, hint=hint)
     if lost := sorted(digests - files.blobs.keys()):
         text = f"{len(lost)} of {len(digests)} are lost: {first(lost, 5)}"
         return CheckOutcome(False, text, hint="restore the registry from a backup, or push its images again")
@@ -504,11 +501,8 @@ def read_only(registry_host: Hosts) -> Iterator[None]:
     read-only or writable.
     """
     site = registry_host.site
-    emit_note(
-        Note.detail(
-            f"the registry becomes read-only. If this run is killed and it stays so: {MAKE_WRITABLE}", at_once=True
-        )
-    )
+    note = f"the registry becomes read-only. If this run is killed and it stays so: {MAKE_WRITABLE}"
+    emit_note(Note.detail(note, at_once=True))
     try:
         registry_host.apply([container(site, read_only=True, gate=None, note="read-only")])
         yield

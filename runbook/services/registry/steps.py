@@ -552,11 +552,8 @@ class DockerWithTrust(docker_steps.DockerUnit):
         if directory is None or directory.modified <= started:
             return []
         # A directory's mtime changes when an entry is added or removed. If no entry has that time, one was removed.
-        entries = [
-            file
-            for files in host.existing([DirectoryEntries(directory.path), DirectoryEntries(CERTIFICATES)])
-            for file in files
-        ]
+        listings = host.existing([DirectoryEntries(directory.path), DirectoryEntries(CERTIFICATES)])
+        entries = [*files for files in listings]
         moments = [moment for file in entries for moment in (file.modified, file.changed)]
         if any(abs(int(moment) - int(directory.modified)) <= 1 for moment in moments):
             return []

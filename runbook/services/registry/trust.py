@@ -86,9 +86,7 @@ class Trust(DaemonState):
         launch.require_known()
         state = cls.of(host)
         words = launch.next_start.arguments if launch.next_start else ()
-        commands = [
-            start for path in launch.unit_files for start in _find_unit_settings(path, launch.files, "ExecStart")
-        ]
+        commands = [*_find_unit_settings(path, launch.files, "ExecStart") for path in launch.unit_files]
         command, place = commands[-1] if commands else ("", "")
         is_later = place.endswith(".conf") and PurePosixPath(place).name > PurePosixPath(DROPIN).name
         is_wrapped = launch.next_start is not None and launch.next_start.place != place
@@ -131,9 +129,7 @@ def _read_dropin_entries(host: HostFacts) -> tuple[str, ...] | None:
     text = text_of(host, DROPIN)
     if text is None:
         return None
-    words = [
-        word for line, _ in _find_unit_settings(DROPIN, {DROPIN: text}, "Environment") for word in split_words(line)
-    ]
+    words = [*split_words(line) for line, _ in _find_unit_settings(DROPIN, {DROPIN: text}, "Environment")]
     return insecure_flags(["dockerd", *assignments(words).get(VARIABLE, "").split()])
 
 

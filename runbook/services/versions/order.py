@@ -99,11 +99,8 @@ def _find_hosts_to_upgrade_first(inventory: Inventory, role: Role, target: str =
     for host, other_role, versions in inventory.of(Component.MESOS):
         version = versions.in_effect(other_role)
         mesos = target or inventory.site.on(host).mesos.version
-        if (
-            other_role in _BEFORE.get(role, ())
-            and version
-            and (not version_numbers(version) or is_older(version, mesos))
-        ):
+        is_behind = version and (not version_numbers(version) or is_older(version, mesos))
+        if other_role in _BEFORE.get(role, ()) and is_behind:
             cause = f"its {other_role} has {version}, and must run Mesos {mesos} first"
             hint = f"apply {_SECTIONS[other_role]} to all its hosts first"
             if host.read_only:

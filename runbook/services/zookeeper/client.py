@@ -49,9 +49,8 @@ def four_letter_word(address: str, port: int, word: str, timeout: float = ANSWER
         ) from error
     except OSError as error:
         message = f"{member} cannot be reached: {error.strerror or error}"
-        raise EndpointUnreachable(
-            message, "check the host's address in the parameters, and the route from this machine to it"
-        ).blaming(*name_hosts(address)) from error
+        hint = "check the host's address in the parameters, and the route from this machine to it"
+        raise EndpointUnreachable(message, hint).blaming(*name_hosts(address)) from error
     answer = received.decode(errors="replace")
     if "not currently serving requests" in answer:
         raise NotReady(

@@ -346,11 +346,9 @@ class Ensemble:
         """Return why a member that gives no answer may still run: its process, its silence, or the others' answers."""
         if member.has_process:
             return f"its process runs, but {member.problem}"
-        return (
-            member.problem
-            if member.silent
-            else f"{member.problem}, but the other members' answers suggest that it runs"
-        )
+        if member.silent:
+            return member.problem
+        return f"{member.problem}, but the other members' answers suggest that it runs"
 
     def is_back(self, host: str) -> CheckOutcome:
         """Check that the member on `host` is healthy, so that the next one may be restarted.

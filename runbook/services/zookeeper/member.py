@@ -121,11 +121,9 @@ def has_java(host: HostFacts, conf_dir: str) -> bool:
     return any(_has_line(file, "[^#]*JAVA_HOME=") for file in host.existing(files))
 
 
-_UNITS, _INIT_SCRIPTS, _RC_LOCAL = (
-    FileTree("/etc/systemd/system"),
-    DirectoryEntries("/etc/rc3.d"),
-    FileText("/etc/rc.local"),
-)
+_UNITS = FileTree("/etc/systemd/system")
+_INIT_SCRIPTS = DirectoryEntries("/etc/rc3.d")
+_RC_LOCAL = FileText("/etc/rc.local")
 _CRONTAB, _CRONTABS = FileText("/etc/crontab"), (FileTree("/etc/cron.d"), FileTree("/var/spool/cron"))
 
 

@@ -272,9 +272,8 @@ class _Start:
             if not option.startswith("-") or option in ("-cp", "-classpath") or option in given:
                 continue
             is_literal = re.search(rf"{re.escape(option)}(?!\S)", scripts)
-            is_computed = (
-                f"{_strip_option_value(option)}=$" in scripts and option not in exported
-            )  # its variable is compared
+            # The variable of a computed option is compared instead.
+            is_computed = f"{_strip_option_value(option)}=$" in scripts and option not in exported
             if not is_literal and not is_computed:
                 missing[option] = _strip_option_value(option) in names
         return missing

@@ -141,11 +141,8 @@ class Settings(EditedFile):
     def _plan_edit(self, host: HostFacts, pending: frozenset[str], config: ZooCfg) -> Change | None:
         """Plan the edit of the file. A change of members is irreversible: a rollback could split the ensemble."""
         edit = super().plan_on(host, pending)
-        if (
-            edit is not None
-            and edit.payload.content is not None
-            and ZooCfg.parse(edit.payload.content).servers != config.servers
-        ):
+        edited = edit.payload.content if edit else None
+        if edit and edited is not None and ZooCfg.parse(edited).servers != config.servers:
             return edit.as_irreversible("the list of members changes").keeping_copies()
         return edit
 
@@ -205,9 +202,7 @@ class Settings(EditedFile):
 
     def _check_groups(self, config: ZooCfg) -> None:
         """Raise StepFailed if the groups of zoo.cfg do not match the members: ZooKeeper would not start."""
-        grouped = {
-            member for key, value in config.groups.items() if key.startswith("group") for member in value.split(":")
-        }
+        grouped = {*value.split(":") for key, value in config.groups.items() if key.startswith("group")}
         voters = {key.removeprefix("server.") for key, value in self.members if not value.endswith(":observer")}
         if grouped and grouped != voters:
             raise StepFailed(

@@ -69,9 +69,8 @@ def ip_of(host: HostParameters) -> str:
         ip = machine.interface(host.address) or _guess_interface(host, machine)
         problem = f"resolves to none of its interfaces ({', '.join(machine.addresses)})"
     if ip is None:
-        _machines.pop(
-            (_build_unprivileged_login(host), (host.address,)), None
-        )  # a notebook tries again after the hint was followed
+        # A notebook tries again after the hint was followed.
+        _machines.pop((_build_unprivileged_login(host), (host.address,)), None)
         hint = "set its IPv4 address in the parameters, or map the name to that address on all hosts"
         raise EndpointUnreachable(f"{host.name}: {host.address} {problem}", hint)
     return ip

@@ -183,9 +183,8 @@ def refuse_containers(
     """
     roles_by_host = {host.name: [role for role in roles if role in host.roles] for host in hosts}
     causes = []
-    for name, answer in hosts.examine(
-        lambda host: daemon_containers(hosts.site, host, roles_by_host[host.name])
-    ).items():
+    answers = hosts.examine(lambda host: daemon_containers(hosts.site, host, roles_by_host[host.name]))
+    for name, answer in answers.items():
         if not isinstance(answer, Unknown):
             causes += [f"{name}: {container}" for container in answer.values()]
         elif hosts.mode is Mode.APPLY and isinstance(answer.error, FactUnknown):

@@ -86,8 +86,6 @@ class ForeignFlags(ReportOnlyStep):
 
     flags: FlagSource
     allowed: frozenset[str] = frozenset()
-    known: Flags | None = field(default=None, kw_only=True, compare=False, repr=False)
-    """The flags, if the section has already read them."""
 
     @property
     def label(self) -> str:
@@ -98,7 +96,7 @@ class ForeignFlags(ReportOnlyStep):
         return self.flags.needed_facts
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        flags = self.known or Flags.read(self.flags, host)
+        flags = Flags.read(self.flags, host)
         flags.launch.require_known()
         effects = {True: "in force", False: "activated by the next start", None: "read at the next start"}
         foreign = [(flag, effects[in_force(flags, flag)]) for flag in foreign_flags(flags, self.allowed)]

@@ -32,40 +32,36 @@ class FlagDirectory(FactStep):
     """All flags of the program; if empty, unknown flags are detected with its `--help`."""
 
     @property
-    def directory(self) -> str:
-        return self.source.directory
-
-    @property
     def touches(self) -> frozenset[str]:
-        return frozenset({self.directory})
+        return frozenset({self.source.directory})
 
     @property
     def label(self) -> str:
-        return f"flags in {self.directory}"
+        return f"flags in {self.source.directory}"
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        directory = [FileTree(self.directory)] if self.directory else []
+        directory = [FileTree(self.source.directory)] if self.source.directory else []
         return (*directory, *map(FileText, self.source.defaults))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Plan to move rpm's leftovers to the backup. Raises StepFailed for an unknown or duplicate flag."""
         program = self.source.unit
-        names = [file.path.removeprefix(f"{self.directory}/") for file in self.source.files_on(host)]
+        names = [file.path.removeprefix(f"{self.source.directory}/") for file in self.source.files_on(host)]
         leftovers = tuple(name for name in names if name.endswith(RPM_LEFTOVERS))
         files = [name for name in names if name not in leftovers]
         unknown = [name for name in files if self._is_unknown(host, name)]
         if unknown:
-            paths = ", ".join(f"{self.directory}/{name}" for name in unknown)
+            paths = ", ".join(f"{self.source.directory}/{name}" for name in unknown)
             raise StepFailed(
                 f"{paths}: not a flag of {program}, which treats every file there as a flag and would not start",
-                f"move it elsewhere: mv {quote(f'{self.directory}/{unknown[0]}')} /root/",
+                f"move it elsewhere: mv {quote(f'{self.source.directory}/{unknown[0]}')} /root/",
             )
         for message, hint in self._find_wrong_variables(host, {self._find_flag_name(name): name for name in files}):
             raise StepFailed(message, hint)
         if not leftovers:
             return None
-        diff = "".join(f"-{self.directory}/{name} (left by rpm; a backup is kept)\n" for name in leftovers)
+        diff = "".join(f"-{self.source.directory}/{name} (left by rpm; a backup is kept)\n" for name in leftovers)
         return Change("move leftovers of rpm to the backup", diff, actions=leftovers)
 
     def _find_flag_name(self, file: str) -> str:
@@ -86,15 +82,12 @@ class FlagDirectory(FactStep):
             for variable, value in _ASSIGNMENT.findall(text_of(host, default) or ""):
                 if (option := source.flag_of(variable, value)) is None:
                     continue
-                flag, place, remove = (
-                    source.switch(option)[0],
-                    f"{variable} in {default}",
-                    f"remove {variable} from {default}",
-                )
+                flag = source.switch(option)[0]
+                place, remove = f"{variable} in {default}", f"remove {variable} from {default}"
                 if self.known and option not in self.known:
                     yield f"{place}: not a flag of {source.unit}, which would not start", remove
                 elif flag in files:
-                    path = f"{self.directory}/{files[flag]}"
+                    path = f"{self.source.directory}/{files[flag]}"
                     message = f"{path} and {place} both set --{flag}: {source.unit} would not start"
                     if flag in source.own and source.home(flag, None).origin == place:
                         yield message, f"remove {path}: the runbook sets {variable}"
@@ -105,4 +98,4 @@ class FlagDirectory(FactStep):
         return ()  # a rollback must not bring back what keeps the daemon from starting
 
     def script(self, change: Change) -> str:
-        return f"set -e\n{put_away(*(f'{self.directory}/{name}' for name in change.actions))}"
+        return f"set -e\n{put_away(*(f'{self.source.directory}/{name}' for name in change.actions))}"

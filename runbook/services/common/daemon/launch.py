@@ -105,8 +105,6 @@ class Launch:
     """When each file last changed, in seconds since 1970."""
     absent: frozenset[str] = field(default=frozenset(), repr=False)
     """The paths that the files name, and that do not exist."""
-    manager: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """The variables that systemd passes to every unit. Secret values are hashes."""
     unit_files: tuple[str, ...] = ()
     """The file of the unit, then its drop-ins in the order in which they take effect."""
     newer: frozenset[str] = frozenset()
@@ -229,23 +227,15 @@ class LaunchQuery:
         paths = (*fragment, *drop_ins)
         named = NamedFiles(host, self.programs)
         named.follow([*paths, *self.files])
-        named.read_values(
-            {
-                **{path: file.text for path, file in named.files.items()},
-                **texts,
-                **_dump_command_and_environment(running),
-            }
-        )
+        followed = {path: file.text for path, file in named.files.items()}
+        named.read_values({**followed, **texts, **_dump_command_and_environment(running)})
         files = {path: file.text for path, file in named.files.items()}
         changed = {path: 0.0 if path.startswith(_GENERATED) else file.changed for path, file in named.files.items()}
         absent = frozenset(named.absent)
 
         settings = unit_file.service_settings(paths, files) if fragment else _read_transient_unit(host, unit)
         start = self._predict_next_start(host, settings, Shell(files, absent), running)
-        manager = hidden_variables(host.need(ManagerEnvironment()))
-        return Launch(
-            self.unit, next_start=start, files=files, changed=changed, absent=absent, manager=manager, unit_files=paths
-        )
+        return Launch(self.unit, next_start=start, files=files, changed=changed, absent=absent, unit_files=paths)
 
     def _describe_container_launch(self, contained: ContainedProcess) -> Launch:
         """Describe a daemon in a container. Its next start is that of the container, so it equals the process."""

@@ -212,11 +212,9 @@ class _PrivateUrl(Lines):
         return super().plan_on(host, pending)
 
     def script(self, change: Change) -> str:
-        return (
-            self._build_write_script(change, "0600", "root:root")
-            if change.payload.observed == "absent"
-            else super().script(change)
-        )
+        if change.payload.observed == "absent":
+            return self._build_write_script(change, "0600", "root:root")
+        return super().script(change)
 
 
 @dataclass(frozen=True)

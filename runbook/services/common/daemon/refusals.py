@@ -87,17 +87,15 @@ def refusals(hosts: Hosts, daemons: Mapping[str, Flags], others: Mapping[Role, F
     if declaring := [name for name, flags in seen.items() if flags.declared]:
         answers = hosts.only(*declaring).examine(lambda facts: _find_declared_refusal(facts, seen))
         for name, answer in answers.items():
-            if answer is not None:
-                message, hint = (
-                    (str(answer), "check that it answers over SSH") if isinstance(answer, Unknown) else answer
-                )
-                return dict.fromkeys(daemons, StepFailed(f"{message} (found on {name})", hint))
+            error = StepFailed(str(answer), "check that it answers over SSH") if isinstance(answer, Unknown) else answer
+            if error is not None:
+                return dict.fromkeys(daemons, StepFailed(f"{error.message} (found on {name})", error.hint))
     znode_refusal = refusal_of_cluster(hosts, daemons, others)
     return {name: znode_refusal for name, flags in daemons.items() if znode_refusal and flags.launch.process is None}
 
 
-def _find_declared_refusal(host: HostFacts, daemons: Mapping[str, Flags]) -> tuple[str, str | None] | None:
-    """Return the message and the hint if the declared settings cannot be put in force on a host."""
+def _find_declared_refusal(host: HostFacts, daemons: Mapping[str, Flags]) -> StepFailed | None:
+    """Return the error if the declared settings cannot be put in force on a host."""
     flags = daemons[host.name]
     try:
         new = _select_new_flags(flags)
@@ -108,12 +106,10 @@ def _find_declared_refusal(host: HostFacts, daemons: Mapping[str, Flags]) -> tup
         if not flags.running and ROLES[flags.source.role].has_leader:  # then they share one state
             _require_identity_of_others(edits, flags, daemons)
         if is_switch is None and flags.launch.process:
-            return (
-                f"could not ask {flags.source.unit} for its flags: it is not on the PATH",
-                "add a link to its program in /usr/sbin",
-            )
+            message = f"could not ask {flags.source.unit} for its flags: it is not on the PATH"
+            return StepFailed(message, "add a link to its program in /usr/sbin")
     except StepFailed as error:
-        return error.message, error.hint
+        return error
     return None
 
 

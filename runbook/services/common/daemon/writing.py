@@ -188,9 +188,8 @@ def _plan_own_setting(name: str, value: str | None, flags: Flags) -> list[Edit]:
         return [home]  # `FlagDirectory` names both places
     if value is None:
         return _plan_own_removal(home, current, flags)
-    if _is_same_value(name, current.value, value, flags) and _extract_credentials(
-        current.value
-    ) == _extract_credentials(value):
+    has_same_credentials = _extract_credentials(current.value) == _extract_credentials(value)
+    if _is_same_value(name, current.value, value, flags) and has_same_credentials:
         is_watched = _is_at_home(home, current, flags) and _is_spelled_alike(home, current, flags)
         return [home] if is_watched else []
     return _plan_own_change(name, value, current, flags)

@@ -5,7 +5,7 @@ LOG = log_rule(SlaveOnHost, CAUSES, works=lambda slave: slave.host.name in regis
 
 import re
 import shlex
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from runbook.cluster.causes import ExaminedCluster, Kind, KnownCause, logged
@@ -149,14 +149,13 @@ def log_rule[D: HostDaemon](
     causes: Sequence[KnownCause],
     *,
     works: Callable[[D], bool] = lambda _: True,
-    values: Callable[[D], Mapping[str, object]] = lambda _: {},
     skips: Callable[[D], bool] = lambda _: False,
 ) -> Rule:
     """Return a rule that finds `causes` in the log of a daemon, or else reports its last error if it has exited.
 
     The log is read if the daemon has ended by itself, or if it runs and `works` denies that it works, or raises
     ServiceError. `skips` tells a daemon that is down on purpose. The causes of `LOGGED_BY_ANY` are tried after
-    `causes`. Their texts may use `values`, the named groups of their pattern, and what `HostDaemon.finding` offers.
+    `causes`. Their texts may use the named groups of their pattern, and what `HostDaemon.finding` offers.
     """
 
     def is_suspect(daemon: D) -> bool:
@@ -176,9 +175,9 @@ def log_rule[D: HostDaemon](
         lines = recent_lines(daemon)
         revealed = list(logged(lines, causes)) or list(logged(lines, LOGGED_BY_ANY))
         for cause, line in revealed:
-            match = cause.pattern.search(line) if cause.pattern else None
+            match = cause.search(line)
             groups = match.groupdict("") if match else {}
-            yield daemon.finding(cause, line, **{**values(daemon), **groups})
+            yield daemon.finding(cause, line, **groups)
         if daemon.has_ended and not revealed:
             yield ending(daemon, lines)
         if daemon.unit is not None and not revealed:

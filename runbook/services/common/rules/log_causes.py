@@ -1,7 +1,5 @@
 """The causes that the log of any daemon can reveal: limits of the host, permissions, and Java."""
 
-import re
-
 from runbook.cluster.causes import Kind, KnownCause
 
 _SHOW_UNIT = "systemctl cat {unit}"
@@ -13,7 +11,7 @@ TOO_FEW_FILES = KnownCause(
     "too, look for a client that leaks connections",
     on_host=_SHOW_UNIT,
     source="d2iq-archive/marathon#2954; getrlimit(2)",
-    pattern=re.compile(r"[Tt]oo many open files"),
+    pattern=r"[Tt]oo many open files",
 )
 TOO_FEW_THREADS = KnownCause(
     "daemon.process-limit",
@@ -21,9 +19,7 @@ TOO_FEW_THREADS = KnownCause(
     hint="raise TasksMax or LimitNPROC in the unit of {program}, or nproc of its user in /etc/security/limits.d",
     on_host=_SHOW_UNIT,
     source="getrlimit(2), RLIMIT_NPROC; systemd.resource-control(5), TasksMax=",
-    pattern=re.compile(
-        r"pthread_create failed|unable to create (new )?native thread|can't start new thread|fork: retry"
-    ),
+    pattern=r"pthread_create failed|unable to create (new )?native thread|can't start new thread|fork: retry",
 )
 NO_JAVA = KnownCause(
     "daemon.java-missing",
@@ -31,9 +27,7 @@ NO_JAVA = KnownCause(
     hint="install Java, or correct JAVA_HOME in the settings of {program}; then start it",
     on_host="ls -l /usr/bin/java /etc/alternatives/java /usr/lib/jvm",
     source="recorded from ZooKeeper 3.8.0: no-java.out",
-    pattern=re.compile(
-        r"java: (command )?not found|java: No such file|failed to run command .*java|JAVA_HOME is not set"
-    ),
+    pattern=r"java: (command )?not found|java: No such file|failed to run command .*java|JAVA_HOME is not set",
 )
 OLD_JAVA = KnownCause(
     "daemon.java-too-old",
@@ -41,7 +35,7 @@ OLD_JAVA = KnownCause(
     hint="install Java 8, or point JAVA_HOME in the settings of {program} to an installed Java 8; then start {program}",
     on_host="java -version",
     source="messages of OpenJDK 8",
-    pattern=re.compile(r"UnsupportedClassVersionError|Unsupported major.minor version"),
+    pattern=r"UnsupportedClassVersionError|Unsupported major.minor version",
 )
 JAVA_MEMORY = KnownCause(
     "daemon.java-memory",
@@ -50,10 +44,8 @@ JAVA_MEMORY = KnownCause(
     "cannot reserve the heap",
     on_host="free -m",
     source="wurstmeister/kafka-docker#74; messages of OpenJDK 8",
-    pattern=re.compile(
-        r"OutOfMemoryError|Could not reserve enough space|Cannot allocate memory|Too small (initial|maximum) heap|"
-        r"insufficient memory for the Java"
-    ),
+    pattern=r"OutOfMemoryError|Could not reserve enough space|Cannot allocate memory|Too small (initial|maximum) heap|"
+    r"insufficient memory for the Java",
 )
 JAVA_OPTIONS = KnownCause(
     "daemon.java-options",
@@ -61,10 +53,8 @@ JAVA_OPTIONS = KnownCause(
     hint="correct the Java options of {program} (ZooKeeper: JVMFLAGS in java.env; Marathon: JAVA_OPTS), then start it",
     on_host="grep -rsE 'JVMFLAGS|JAVA_OPTS' /etc/zookeeper /etc/default /etc/sysconfig /etc/systemd/system",
     source="messages of OpenJDK 8",
-    pattern=re.compile(
-        r"Unrecognized (VM )?option|Could not create the Java Virtual Machine|Invalid (maximum|initial) heap size|"
-        r"Initial heap size set to a larger"
-    ),
+    pattern=r"Unrecognized (VM )?option|Could not create the Java Virtual Machine|Invalid (maximum|initial) heap size|"
+    r"Initial heap size set to a larger",
 )
 NO_LIBRARY = KnownCause(
     "daemon.library-missing",
@@ -72,7 +62,7 @@ NO_LIBRARY = KnownCause(
     hint="reinstall the package that provides the missing library, then start {program}",
     on_host="ldconfig -p",
     source="ld.so(8); java.lang.UnsatisfiedLinkError",
-    pattern=re.compile(r"error while loading shared libraries|UnsatisfiedLinkError"),
+    pattern=r"error while loading shared libraries|UnsatisfiedLinkError",
 )
 DENIED = KnownCause(
     "daemon.access-denied",
@@ -81,7 +71,7 @@ DENIED = KnownCause(
     on_host=_SHOW_UNIT,
     source="errno(3), EACCES",
     kind=Kind.EFFECT,
-    pattern=re.compile(r"/.*[Pp]ermission denied|[Pp]ermission denied.*/"),
+    pattern=r"/.*[Pp]ermission denied|[Pp]ermission denied.*/",
 )
 CANNOT_WRITE = KnownCause(
     "daemon.cannot-write",
@@ -90,7 +80,7 @@ CANNOT_WRITE = KnownCause(
     on_host="df -h",
     source="errno(3): ENOSPC, EDQUOT, EROFS, EIO",
     kind=Kind.EFFECT,
-    pattern=re.compile(r"[Nn]o space left on device|Disk quota exceeded|[Rr]ead-only file system|Input/output error"),
+    pattern=r"[Nn]o space left on device|Disk quota exceeded|[Rr]ead-only file system|Input/output error",
 )
 
 LOGGED_BY_ANY = (

@@ -54,7 +54,7 @@ WILL_NOT_START = replace(
     cause=f"Docker will not start again: {SETTINGS} is not valid JSON",
     hint="correct the file before the next restart or reboot; the running Docker is not affected",
     kind=Kind.RISK,
-    pattern=None,
+    pattern="",
 )
 
 

@@ -1,7 +1,5 @@
 """The messages with which Docker ends, refuses to start a container, or a container ends before its program runs."""
 
-import re
-
 from runbook.cluster.causes import KnownCause
 from runbook.hosts.facts.docker import SETTINGS
 from runbook.services.common.precautions import FREE_DOCKER_SPACE
@@ -12,7 +10,7 @@ _THEN = "then run `systemctl start docker`"
 
 
 def _define_cause(name: str, pattern: str, cause: str, hint: str, on_host: str, source: str = _DOCKERD) -> KnownCause:
-    return KnownCause(f"docker.{name}", cause, hint=hint, source=source, on_host=on_host, pattern=re.compile(pattern))
+    return KnownCause(f"docker.{name}", cause, hint=hint, source=source, on_host=on_host, pattern=pattern)
 
 
 SETTINGS_INVALID = _define_cause(

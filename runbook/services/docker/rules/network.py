@@ -3,7 +3,6 @@
 Source: Docker 1.11.2, 'Customize the docker0 bridge'; netdevice(7) for the flags of an interface.
 """
 
-import re
 from collections.abc import Iterator, Mapping
 from ipaddress import IPv4Address
 
@@ -30,7 +29,7 @@ CHAINS_GONE = KnownCause(
     hint=f"restart Docker, which writes the rules again. {RESTART_HARM}",
     on_host="docker ps",
     source="moby/moby#16816",
-    pattern=re.compile(r"No chain/target/match by that name"),
+    pattern=r"No chain/target/match by that name",
 )
 NO_NAT = KnownCause(
     "docker.no-nat",

@@ -20,51 +20,47 @@ from runbook.services.marathon.apps.waiting import explain_waiting
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask, seconds
 from runbook.services.marathon.normal_form import app_id
-from runbook.services.marathon.task_failures import BOARD, LOST, explain_failure
+from runbook.services.marathon.task_failures import BOARD, LOST, define_app_cause, explain_failure
 from runbook.views.findings import Finding, Findings
 
 LONG_DELAY = 60
 """Seconds from which a hint tells how to end a launch delay."""
 
 
-def _define_cause(name: str, cause: str, hint: str, source: str, kind: Kind = Kind.EFFECT) -> KnownCause:
-    return KnownCause(f"app.{name}", cause, hint=hint, source=source, command=BOARD, kind=kind)
-
-
-UNHEALTHY = _define_cause(
+UNHEALTHY = define_app_cause(
     "unhealthy",
     "a task is unhealthy",
     "compare the health check of {app} with the task's output; if it starts slowly, raise gracePeriodSeconds",
     "'Health Checks' of Marathon's documentation",
 )
-HEALTH_UNKNOWN = _define_cause(
+HEALTH_UNKNOWN = define_app_cause(
     "health-unknown",
     "the health of a task is unknown",
     "Marathon ignores failures during gracePeriodSeconds: check the path and port of the health check of {app}, that "
     "Marathon's hosts reach that port, and that the task listens on all addresses",
     "'Health Checks' of Marathon's documentation",
 )
-NOT_READY = _define_cause(
+NOT_READY = define_app_cause(
     "not-ready",
     "a task is not ready",
     "request the path of the readiness check of {app} at the task's port, and read the task's output",
     "recorded from Marathon 1.1.1",
 )
-STAGING = _define_cause(
+STAGING = define_app_cause(
     "staging",
     "a task is still starting",
     "check whether {host} is still pulling its image; load it in advance (chapter 5)",
     "d2iq-archive/marathon#698",
     Kind.SYMPTOM,
 )
-QUEUED = _define_cause(
+QUEUED = define_app_cause(
     "queued",
     "tasks wait to be launched",
     "check which slave has room for one",
     "'/v2/queue' of Marathon's API",
     Kind.SYMPTOM,
 )
-OUTDATED = _define_cause(
+OUTDATED = define_app_cause(
     "outdated",
     "tasks run an earlier definition",
     "{action}",
@@ -96,11 +92,7 @@ def explain_app(
         return Findings(app_id(name), (Finding("", "Marathon does not answer", error.message, error.hint or ""),))
     if app is None:
         return Findings(app_id(name), ())
-    deployment_findings = [
-        finding
-        for deployment in deployments
-        for finding in explain_actions(MarathonApp.of(app), deployment, marathon.url)
-    ]
+    deployment_findings = [*explain_actions(MarathonApp.of(app), item, marathon.url) for item in deployments]
     try:
         findings = [*explain(app, queue, slaves() if slaves else None, since=since), *deployment_findings]
     except ServiceError as error:

@@ -133,12 +133,8 @@ class DataWriters:
     def _find_declared_mysql(self, volume: DataVolume) -> Iterator[_Writer]:
         """Yield MySQL as the parameters have it, if it overlaps `volume`: its data stays while its app is deleted."""
         mysql, slaves = self._site.mysql, self._site.having("mesos_slave")
-        if (
-            mysql.image in self._site.images
-            and slaves
-            and self._mysql_volume
-            and _do_volumes_overlap(volume, self._mysql_volume)
-        ):
+        is_declared = mysql.image in self._site.images and slaves
+        if is_declared and self._mysql_volume and _do_volumes_overlap(volume, self._mysql_volume):
             host = next((host for host in slaves if host.name == mysql.host), slaves[0])
             hostname = registered_hostname(self._site, host.name)
             yield _Writer(

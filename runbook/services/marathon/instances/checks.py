@@ -194,9 +194,8 @@ class Instances:
         if host in self.misled:
             return CheckOutcome(True, f"{host} stands for election, but cannot resolve the leader's name")
         if view.problem is not None:
-            return CheckOutcome(
-                False, view.problem, hint="read its log: journalctl -t marathon", evaluated=not view.silent
-            ).blaming(host)
+            hint = "read its log: journalctl -t marathon"
+            return CheckOutcome(False, view.problem, hint=hint, evaluated=not view.silent).blaming(host)
         return CheckOutcome(True, f"{host} answers, {view.leader} leads")
 
     def are_back(self, hosts: Sequence[HostParameters]) -> CheckOutcome:

@@ -1,7 +1,5 @@
 """The causes that Marathon's log reveals. It includes the messages of systemd and of the start script."""
 
-import re
-
 from runbook.cluster.causes import Kind, KnownCause
 from runbook.services.marathon.task_failures import BOARD
 from runbook.services.mesos.log_causes import CANNOT_BIND, LOG, LOOPBACK, STATUS, apply
@@ -21,7 +19,7 @@ UNKNOWN_FLAG = KnownCause(
     hint="move that file elsewhere (mv it to /root/), or remove the variable from /etc/default/marathon",
     on_host=FLAG_FILES,
     source="scallop; bin/marathon-framework",
-    pattern=re.compile(r"Unknown option '"),
+    pattern=r"Unknown option '",
 )
 INVALID_FLAG = KnownCause(
     "marathon.invalid-flag",
@@ -29,7 +27,7 @@ INVALID_FLAG = KnownCause(
     hint="correct the variable in /etc/default/marathon, or (up to Marathon 1.4) the file in /etc/marathon/conf",
     on_host=FLAG_FILES,
     source="scallop; bin/marathon-framework",
-    pattern=re.compile(r"Bad arguments for option '"),
+    pattern=r"Bad arguments for option '",
 )
 FRAMEWORK_REMOVED = KnownCause(
     "marathon.framework-removed",
@@ -37,7 +35,7 @@ FRAMEWORK_REMOVED = KnownCause(
     hint=NEW_FRAMEWORK_ID,
     command=BOARD,
     source="Marathon's 'Framework ID'; MarathonScheduler.scala",
-    pattern=re.compile(r"Framework has been removed"),
+    pattern=r"Framework has been removed",
 )
 OF_MARATHON = (
     KnownCause(
@@ -46,7 +44,7 @@ OF_MARATHON = (
         hint="check that marathon.version is the installed version, then apply chapter 4, which sets --master",
         command=apply(4),
         source="scallop; bin/marathon-framework",
-        pattern=re.compile(r"Required option 'master' not found"),
+        pattern=r"Required option 'master' not found",
     ),
     KnownCause(
         "marathon.no-libmesos",
@@ -54,9 +52,7 @@ OF_MARATHON = (
         hint="install the package mesos there (chapter 2); its services may stay disabled",
         on_host=LOG,
         source="Mesos' Java binding, MesosNativeLibrary.java",
-        pattern=re.compile(
-            r"no mesos in java.library.path|[Ff]ailed to load native Mesos library|Failed to load libmesos"
-        ),
+        pattern=r"no mesos in java.library.path|[Ff]ailed to load native Mesos library|Failed to load libmesos",
     ),
     KnownCause(
         "marathon.znode-refused",
@@ -65,9 +61,7 @@ OF_MARATHON = (
         "zk_max_versions to 3 and zk_compression to true",
         command="runbook operate cluster_check SITE --mode verify",
         source="ZooKeeper's Administrator's Guide, jute.maxbuffer",
-        pattern=re.compile(
-            r"Len error|Packet len ?\d* is out of range|jute\.maxbuffer|(?:ConnectionLoss|store).{0,200}group:root"
-        ),
+        pattern=r"Len error|Packet len ?\d* is out of range|jute\.maxbuffer|(?:ConnectionLoss|store).{0,200}group:root",
     ),
     KnownCause(
         "marathon.zookeeper-unreachable",
@@ -75,11 +69,9 @@ OF_MARATHON = (
         hint="check that ZooKeeper has a quorum, and that {host} reaches its members",
         command=STATUS,
         source="the log of Marathon 1.1.1; Marathon's Main.scala",
-        pattern=re.compile(
-            r"[Uu]nable to connect to Zoo[Kk]eeper|KeeperErrorCode = ConnectionLoss(?!.*group:root)"
-            r"|Session 0x0 for server null, unexpected error"
-        ),
-        ended_by=re.compile(r"Session establishment complete on server"),
+        pattern=r"[Uu]nable to connect to Zoo[Kk]eeper|KeeperErrorCode = ConnectionLoss(?!.*group:root)"
+        r"|Session 0x0 for server null, unexpected error",
+        ended_by=r"Session establishment complete on server",
         kind=Kind.EFFECT,
     ),
     KnownCause(
@@ -88,9 +80,7 @@ OF_MARATHON = (
         hint="apply chapter 4, which writes the flag as zk://HOST:PORT,HOST:PORT/PATH",
         command=apply(4),
         source="the log of Marathon 1.1.1",
-        pattern=re.compile(
-            r"expected host:port for zk servers|Validation failure for 'zk' option|is not of the form zk://"
-        ),
+        pattern=r"expected host:port for zk servers|Validation failure for 'zk' option|is not of the form zk://",
     ),
     KnownCause(
         "marathon.failed-over",
@@ -98,7 +88,7 @@ OF_MARATHON = (
         hint="wait: systemd restarts it; keep the znode framework:id, although the log suggests deleting it",
         command=STATUS,
         source="the log of Marathon 1.1.1",
-        pattern=re.compile(r"Error: Framework failed over"),
+        pattern=r"Error: Framework failed over",
         kind=Kind.EFFECT,
     ),
     KnownCause(
@@ -108,7 +98,7 @@ OF_MARATHON = (
         "'Framework ID' in Marathon's documentation",
         on_host=LOG,
         source="Marathon 1.8.222, 'Framework ID' of its documentation",
-        pattern=re.compile(r"Refusing to create a new Framework ID"),
+        pattern=r"Refusing to create a new Framework ID",
     ),
     KnownCause(
         "marathon.state-too-new",
@@ -117,7 +107,7 @@ OF_MARATHON = (
         "restore a backup of the state from before the upgrade",
         on_host=LOG,
         source="Marathon 1.8.222, Migration.scala",
-        pattern=re.compile(r"Migration from .* is not supported as it is newer"),
+        pattern=r"Migration from .* is not supported as it is newer",
     ),
     KnownCause(
         "marathon.state-too-old",
@@ -125,7 +115,7 @@ OF_MARATHON = (
         hint="install the previous version again, and upgrade through the version that the log line names",
         on_host=LOG,
         source="Marathon 1.1.1 and 1.8.222, Migration.scala",
-        pattern=re.compile(r"Migration from versions < .* not supported"),
+        pattern=r"Migration from versions < .* not supported",
     ),
     KnownCause(
         "marathon.migration-unfinished",
@@ -134,7 +124,7 @@ OF_MARATHON = (
         "the migration leaves the state half changed",
         on_host=LOG,
         source="Marathon 1.8.222, ZkPersistenceStore.scala",
-        pattern=re.compile(r"Migration is already in progress"),
+        pattern=r"Migration is already in progress",
     ),
     KnownCause(
         "marathon.libmesos-too-old",
@@ -142,7 +132,7 @@ OF_MARATHON = (
         hint="upgrade Mesos first, or set marathon.version to an earlier one",
         on_host=LOG,
         source="Marathon 1.8.222, LibMesos.scala",
-        pattern=re.compile(r"libmesos version .* is incompatible with minimum required"),
+        pattern=r"libmesos version .* is incompatible with minimum required",
     ),
     KnownCause(
         "marathon.leadership-lost",
@@ -150,7 +140,7 @@ OF_MARATHON = (
         hint="wait: systemd restarts it within 60 s; if it recurs, check ZooKeeper and the load of the host",
         command=STATUS,
         source="Marathon 1.8.222: its election service, and marathon.systemd.service",
-        pattern=re.compile(r"Lost leadership; crashing"),
+        pattern=r"Lost leadership; crashing",
         kind=Kind.EFFECT,
     ),
     KnownCause(
@@ -160,7 +150,7 @@ OF_MARATHON = (
         "created; do not remove the znodes: they hold all apps",
         on_host=LOG,
         source="the log of Marathon 1.1.1; ZooKeeper, KeeperException.java",
-        pattern=re.compile(r"KeeperErrorCode = (?:NoAuth|AuthFailed)"),
+        pattern=r"KeeperErrorCode = (?:NoAuth|AuthFailed)",
     ),
     UNKNOWN_FLAG,
     INVALID_FLAG,

@@ -235,8 +235,6 @@ def master_start(
 
 def master_service(
     site: Site,
-    gate: str | None = None,
-    consequence: str = "",
     *,
     afresh: Afresh = Cluster,
     leaderless: bool = False,
@@ -246,10 +244,9 @@ def master_service(
     """Return the step that keeps mesos-master running with its current configuration.
 
     The step refuses to start a master without its settings, and to start or restart one if that could cost the quorum
-    or corrupt the log (`MasterGuard`). `gate`: the gate that a restart needs, if any. `consequence`: the text that the
-    gate shows. `afresh`: makes the readings of these checks. `leaderless`: no master led before this
-    change, so a missing leader does not prevent a restart. `host`: the master whose flags are declared (default: the
-    first). `edits`: what earlier steps write.
+    or corrupt the log (`MasterGuard`). `afresh`: makes the readings of these checks. `leaderless`: no master led before
+    this change, so a missing leader does not prevent a restart. `host`: the master whose flags are declared (default:
+    the first). `edits`: what earlier steps write.
     """
     host = host or site.having("mesos_master")[0]
     site = site.on(host)
@@ -259,4 +256,4 @@ def master_service(
     guard = UpgradeOrder(
         site, "mesos_master", afresh, MasterGuard(site, partial(master_settings, site), afresh, leaderless)
     )
-    return replace(step, gate=gate, consequence=consequence, guard=guard, has_guards=True)
+    return replace(step, guard=guard, has_guards=True)

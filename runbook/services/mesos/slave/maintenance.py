@@ -56,7 +56,8 @@ class MachineState:
     def ask(cls, leader: MesosMaster, host: HostParameters) -> MachineState:
         """Ask the leader for the host's slave, its live tasks and the maintenance schedule. Raises ServiceError."""
         ip, cluster = ip_of(host), leader.cluster()
-        slave = cluster.slaves_at().get(ip)
+        # A slave that registered again is listed beside its earlier registration.
+        slave = {slave.address: slave for slave in sorted(cluster.slaves, key=lambda slave: slave.active)}.get(ip)
         registrations = {entry.id: entry for entry in cluster.slaves if entry.address == ip}
         connected = sorted({entry.pid for entry in registrations.values() if entry.is_connected})
         live = sorted(task.id for task in cluster.live_tasks if task.slave_id in registrations)

@@ -71,9 +71,8 @@ def _ask_working_server(cluster: ExaminedCluster) -> ServerState | None:
 def failed_login(cluster: ExaminedCluster, name: str, pid: int, address: str) -> ServiceError | None:
     """Log in with the app's account from a host, or from the network of its process `pid`, and return any error."""
     try:
-        with server_from(cluster, name, pid, address).session(
-            Account.of_app(cluster.site), cluster.site.mysql.database
-        ):
+        server = server_from(cluster, name, pid, address)
+        with server.session(Account.of_app(cluster.site), cluster.site.mysql.database):
             return None
     except NotReady:  # the tests of several hosts at once may take the last connections
         return None

@@ -1,7 +1,5 @@
 """The messages with which the entrypoint of MySQL's image, or the server, ends."""
 
-import re
-
 from runbook.cluster.causes import Kind, KnownCause
 from runbook.views.findings import ApplyCommand
 
@@ -17,7 +15,7 @@ TOO_LITTLE_MEMORY = KnownCause(
     hint="set mysql.mem to 1024 (MB) or more, and apply chapter 6",
     on_host=LOG,
     source=_SERVER,
-    pattern=re.compile(r"(?i)cannot allocate memory|out of memory|mmap\(.*failed|fatal signal 9"),
+    pattern=r"(?i)cannot allocate memory|out of memory|mmap\(.*failed|fatal signal 9",
 )
 DATA_IN_USE = KnownCause(
     "mysql.data-in-use",
@@ -26,7 +24,7 @@ DATA_IN_USE = KnownCause(
     "it may still serve clients. Remove no file to get around the lock",
     on_host="docker ps --no-trunc",
     source=_SERVER,
-    pattern=re.compile(r"(?i)unable to lock \S*ibdata1|another mysqld process is using|lock.{0,40}aria_log_control"),
+    pattern=r"(?i)unable to lock \S*ibdata1|another mysqld process is using|lock.{0,40}aria_log_control",
 )
 
 KNOWN: tuple[KnownCause, ...] = (
@@ -36,7 +34,7 @@ KNOWN: tuple[KnownCause, ...] = (
         hint="apply chapter 6, which writes the password files",
         command=ApplyCommand(6),
         source=_IMAGE,
-        pattern=re.compile(
+        pattern=(
             r"(?i)password option is not specified|specify one of M\w+_ROOT_PASSWORD|M\w+_ROOT_PASSWORD (?:is )?not set"
         ),
     ),
@@ -49,7 +47,7 @@ KNOWN: tuple[KnownCause, ...] = (
         on_host="df -h {directory}; df -i {directory}",
         kind=Kind.EFFECT,
         source=_SERVER,
-        pattern=re.compile(r"(?i)no space left on device|errcode: 28|error:? 28\b|disk is full"),
+        pattern=r"(?i)no space left on device|errcode: 28|error:? 28\b|disk is full",
     ),
     KnownCause(
         "mysql.data-not-writable",
@@ -59,11 +57,9 @@ KNOWN: tuple[KnownCause, ...] = (
         on_host="ls -lanZ {directory}",
         kind=Kind.EFFECT,
         source="docker-library/mysql#187; messages of mysqld 5.7.20",
-        pattern=re.compile(
-            r"(?i)permission denied|errcode: 13|errno:? 13|error number 13|must be writable"
-            r"|can't (?:create|read).{0,80}/var/lib/mysql|not writable"
-            r"|cannot change ownership|chown:.*not permitted"
-        ),
+        pattern=r"(?i)permission denied|errcode: 13|errno:? 13|error number 13|must be writable"
+        r"|can't (?:create|read).{0,80}/var/lib/mysql|not writable"
+        r"|cannot change ownership|chown:.*not permitted",
     ),
     KnownCause(
         "mysql.foreign-data",
@@ -71,7 +67,7 @@ KNOWN: tuple[KnownCause, ...] = (
         hint="move the files away and keep them, since they may be damaged data; or choose another mysql.volume",
         on_host="ls -la {directory}",
         source=_SERVER,
-        pattern=re.compile(r"(?i)data directory has files in it|is unusable|directory is not empty"),
+        pattern=r"(?i)data directory has files in it|is unusable|directory is not empty",
     ),
     KnownCause(
         "mysql.downgrade",
@@ -80,7 +76,7 @@ KNOWN: tuple[KnownCause, ...] = (
         "version, dump the data with the newer one, and load it into an empty directory",
         on_host=LOG,
         source="recorded from mysqld 8.4.2: tests/payloads/mysql-8.4.2; Waziup/WaziCloud#194",
-        pattern=re.compile(
+        pattern=(
             r"Cannot boot server version|Invalid MySQL server downgrade|(?i:downgrade .* is not supported)"
             r"|Table flags are 0 in the data dictionary but the flags in file \S*ibdata1 are 0x4800"  # 5.7 after 8.0
         ),
@@ -91,7 +87,7 @@ KNOWN: tuple[KnownCause, ...] = (
         hint=f"{_KEEP}, return to the image that wrote it, and upgrade one series at a time: 5.6, 5.7, 8.0, 8.4",
         on_host=LOG,
         source="messages of mysqld 8.4.2",
-        pattern=re.compile(r"Invalid MySQL server upgrade|Cannot upgrade server earlier than"),
+        pattern=r"Invalid MySQL server upgrade|Cannot upgrade server earlier than",
     ),
     KnownCause(
         "mysql.upgrade-after-kill",
@@ -100,9 +96,7 @@ KNOWN: tuple[KnownCause, ...] = (
         "upgrade",
         on_host=LOG,
         source="messages of mysqld 8.4.2",
-        pattern=re.compile(
-            r"Upgrade (?:after a crash is not supported|is not supported after a crash)|Cannot upgrade format"
-        ),
+        pattern=r"Upgrade (?:after a crash is not supported|is not supported after a crash)|Cannot upgrade format",
     ),
     KnownCause(
         "mysql.data-damaged",
@@ -111,9 +105,7 @@ KNOWN: tuple[KnownCause, ...] = (
         "the copy with innodb_force_recovery=1",
         on_host=LOG,
         source=_RECENT,
-        pattern=re.compile(
-            r"(?i)corrupted page|page corruption|checksum mismatch in datafile|is in the future!|invalid redo"
-        ),
+        pattern=r"(?i)corrupted page|page corruption|checksum mismatch in datafile|is in the future!|invalid redo",
     ),
     KnownCause(
         "mysql.recovery-log-damaged",
@@ -122,7 +114,7 @@ KNOWN: tuple[KnownCause, ...] = (
         "named log (aria_log.*, or tc.log) away, which loses its last changes, and check all tables. Keep ib_logfile*",
         on_host=LOG,
         source="MariaDB 10.11: provoked on the lab with a truncated Aria log; the messages of sql/log.cc",
-        pattern=re.compile(
+        pattern=(
             r"Aria engine: log (?:initialization failed|data error)|Aria recovery failed|Bad magic header in tc log"
         ),
     ),
@@ -133,10 +125,8 @@ KNOWN: tuple[KnownCause, ...] = (
         "from the .index file beside it",
         on_host=LOG,
         source=_RECENT,
-        pattern=re.compile(
-            r"\[ERROR\].*The error means the system cannot find the path specified|Neither found #innodb_redo"
-            r"|File '\S*bin(?:log)?\.\d+' not found"
-        ),
+        pattern=r"\[ERROR\].*The error means the system cannot find the path specified|Neither found #innodb_redo"
+        r"|File '\S*bin(?:log)?\.\d+' not found",
     ),
     KnownCause(
         "mysql.table-name-case",
@@ -145,7 +135,7 @@ KNOWN: tuple[KnownCause, ...] = (
         "data dictionary",
         on_host=LOG,
         source=_RECENT,
-        pattern=re.compile(r"Different lower_case_table_names settings"),
+        pattern=r"Different lower_case_table_names settings",
     ),
     KnownCause(
         "mysql.no-aio-contexts",
@@ -153,7 +143,7 @@ KNOWN: tuple[KnownCause, ...] = (
         hint="raise fs.aio-max-nr with sysctl",
         on_host="sysctl fs.aio-nr fs.aio-max-nr",
         source="messages of mysqld 8.4.2",
-        pattern=re.compile(r"io_setup\(\) failed with EAGAIN|Cannot initialize AIO sub-system"),
+        pattern=r"io_setup\(\) failed with EAGAIN|Cannot initialize AIO sub-system",
     ),
     KnownCause(
         "mysql.root-as-user",
@@ -161,7 +151,7 @@ KNOWN: tuple[KnownCause, ...] = (
         hint="choose another mysql.user",
         on_host=LOG,
         source=_IMAGE,
-        pattern=re.compile(r'MYSQL_USER="root"'),
+        pattern=r'MYSQL_USER="root"',
     ),
     KnownCause(
         "mysql.data-incomplete",
@@ -170,11 +160,9 @@ KNOWN: tuple[KnownCause, ...] = (
         "there is no data yet, move the directory away, and the image initialises a new one",
         on_host=LOG,
         source=_SERVER,
-        pattern=re.compile(
-            r"(?i)table '?\W?mysql\W?\.\W?\w+\W? doesn't exist|can't open and lock privilege tables"
-            r"|unsupported redo log format|invalid flags 0x|data dictionary.{0,40}upgrad.{0,40}fail"
-            r"|failed to upgrade server"
-        ),
+        pattern=r"(?i)table '?\W?mysql\W?\.\W?\w+\W? doesn't exist|can't open and lock privilege tables"
+        r"|unsupported redo log format|invalid flags 0x|data dictionary.{0,40}upgrad.{0,40}fail"
+        r"|failed to upgrade server",
     ),
     TOO_LITTLE_MEMORY,
     KnownCause(
@@ -183,7 +171,7 @@ KNOWN: tuple[KnownCause, ...] = (
         hint="change the password in the server with ALTER USER, or point the parameters to the old password",
         on_host=LOG,
         source=_SERVER,
-        pattern=re.compile(r"ERROR 1045 .*Access denied for user"),
+        pattern=r"ERROR 1045 .*Access denied for user",
     ),
     KnownCause(
         "mysql.unknown-option",
@@ -191,6 +179,6 @@ KNOWN: tuple[KnownCause, ...] = (
         hint="remove the option from the image's configuration, or use the version that supports it",
         on_host=LOG,
         source=_RECENT,
-        pattern=re.compile(r"(?i)plugin '?\w+'? is not loaded|unknown (?:variable|option) |error while setting value"),
+        pattern=r"(?i)plugin '?\w+'? is not loaded|unknown (?:variable|option) |error while setting value",
     ),
 )

@@ -51,7 +51,7 @@ LOGGED = (
         on_host=_BY_MEMORY,
         source="Linux, mm/oom_kill.c",
         kind=Kind.EFFECT,
-        pattern=re.compile(r"Out of memory: Kill(?:ed)? process"),  # that of a cgroup has a small o
+        pattern=r"Out of memory: Kill(?:ed)? process",  # that of a cgroup has a small o
     ),
     KnownCause(
         "host.disk-blocks",
@@ -60,7 +60,7 @@ LOGGED = (
         on_host="dmesg | tail -n 50",
         source="Linux, kernel/hung_task.c",
         kind=Kind.EFFECT,
-        pattern=re.compile(r"blocked for more than \d+ seconds"),
+        pattern=r"blocked for more than \d+ seconds",
     ),
     KnownCause(
         "host.disk-errors",
@@ -69,7 +69,7 @@ LOGGED = (
         on_host="dmesg | tail -n 50",
         source="Linux 6.1, block/blk-mq.c, fs/ext4/super.c, fs/xfs/xfs_error.c",
         kind=Kind.EFFECT,
-        pattern=re.compile(  # Virtual machines log errors for their empty floppy and CD drives.
+        pattern=(  # Virtual machines log errors for their empty floppy and CD drives.
             r"\bI/O error\b(?!.* dev(?:ice)? (?:fd|sr)\d)|EXT4-fs error|XFS \(\S+\): .*[Cc]orruption"
         ),
     ),
@@ -80,7 +80,7 @@ LOGGED = (
         on_host="sysctl net.netfilter.nf_conntrack_count net.netfilter.nf_conntrack_max",
         source="Linux, net/netfilter/nf_conntrack_core.c",
         kind=Kind.EFFECT,
-        pattern=re.compile(r"nf_conntrack: (?:nf_conntrack: )?table full, dropping packet"),
+        pattern=r"nf_conntrack: (?:nf_conntrack: )?table full, dropping packet",
     ),
     KnownCause(
         "host.process-crashed",
@@ -89,7 +89,7 @@ LOGGED = (
         source="Linux, arch/x86/mm/fault.c",
         kind=Kind.RISK,
         severity=Severity.WARNING,
-        pattern=re.compile(r"segfault at "),
+        pattern=r"segfault at ",
     ),
 )
 

@@ -3,7 +3,6 @@
 A registry that cannot write still serves pulls, so without these rules nothing shows the fault until a push fails.
 """
 
-import re
 from collections.abc import Iterator
 
 from runbook._util.wording import first
@@ -33,7 +32,7 @@ AT_START = (
         "difference, correct the configuration in the image",
         command=APPLY,
         source=_SOURCE,
-        pattern=re.compile(
+        pattern=(
             r"configuration error: |^panic: (?:readonly|uploadpurging|Unable to parse upload purge|StorageDriver not)"
         ),
     ),
@@ -43,7 +42,7 @@ AT_START = (
         hint="apply chapter 7, which writes certificate and key again from registry.tls",
         command=APPLY,
         source=_SOURCE,
-        pattern=re.compile(r"(?:fatal|FATA).*(?:tls: |open \S+\.pem: )"),
+        pattern=r"(?:fatal|FATA).*(?:tls: |open \S+\.pem: )",
     ),
     KnownCause(
         "registry.users-invalid",
@@ -51,7 +50,7 @@ AT_START = (
         hint="remove invalid lines from /etc/registry/htpasswd on {host}, then apply chapter 7",
         command=APPLY,
         source=_SOURCE,
-        pattern=re.compile(r"unable to configure authorization"),
+        pattern=r"unable to configure authorization",
     ),
 )
 """Why a registry ends at its start."""
@@ -63,7 +62,7 @@ OF_STORAGE = (
         hint="check owner and mode of {directory}; with SELinux, applying chapter 7 labels it for containers",
         on_host="ls -laZ {directory}",
         source="goharbor/harbor#4287",
-        pattern=re.compile(r"(?i)permission denied|filesystem: .*operation not permitted"),
+        pattern=r"(?i)permission denied|filesystem: .*operation not permitted",
     ),
     KnownCause(
         "registry.cannot-write",
@@ -74,10 +73,8 @@ OF_STORAGE = (
         on_host="df -h {directory}; df -i {directory}",
         source="errno(3): ENOSPC, EDQUOT, EROFS, EIO",
         kind=Kind.EFFECT,
-        pattern=re.compile(
-            r"no space left on device|disk quota exceeded|read-only file system|input/output error"
-            r"|stale (?:NFS )?file handle"
-        ),
+        pattern=r"no space left on device|disk quota exceeded|read-only file system|input/output error"
+        r"|stale (?:NFS )?file handle",
     ),
     KnownCause(
         "registry.open-files",
@@ -86,7 +83,7 @@ OF_STORAGE = (
         "happens again, raise LimitNOFILE of Docker's unit",
         on_host="docker logs --tail 50 {container}",
         source="getrlimit(2), RLIMIT_NOFILE",
-        pattern=re.compile(r"too many open files"),
+        pattern=r"too many open files",
     ),
 )
 """Why a running registry answers with status 500."""

@@ -1,6 +1,5 @@
 """Whether the web UI lists the registry; if not, whether its container, its variables or the network is at fault."""
 
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
@@ -37,9 +36,7 @@ OF_JAVA = (
         hint="free memory on {host}, then run `docker restart {container}`",
         on_host="free -m",
         source=_JAVA,
-        pattern=re.compile(
-            r"java\.lang\.OutOfMemoryError|insufficient memory for the Java Runtime|Could not reserve enough"
-        ),
+        pattern=r"java\.lang\.OutOfMemoryError|insufficient memory for the Java Runtime|Could not reserve enough",
     ),
     KnownCause(
         "web-ui.open-files",
@@ -47,7 +44,7 @@ OF_JAVA = (
         hint=f"set LimitNOFILE=1048576 in Docker's unit instead of infinity; then {RESTART_DOCKER}",
         on_host="systemctl cat docker",
         source="DomiStyle/docker-idrac6#53",
-        pattern=re.compile(r"unable to allocate file descriptor table"),
+        pattern=r"unable to allocate file descriptor table",
     ),
     KnownCause(
         "web-ui.certificate-untrusted",
@@ -56,7 +53,7 @@ OF_JAVA = (
         "registry_web.variables to the word `url`; then apply chapter 8",
         on_host=_LOG,
         source=_JAVA,
-        pattern=re.compile(r"PKIX path (?:building|validation) failed"),
+        pattern=r"PKIX path (?:building|validation) failed",
     ),
     KnownCause(
         "web-ui.tls-version",
@@ -64,7 +61,7 @@ OF_JAVA = (
         hint="use the registry console instead, or an image of the web UI with Java 8 or later",
         on_host=_LOG,
         source=_JAVA,
-        pattern=re.compile(r"Received fatal alert: (?:protocol_version|handshake_failure)"),
+        pattern=r"Received fatal alert: (?:protocol_version|handshake_failure)",
     ),
 )
 """The messages in the log of a web UI that ends, or that does not list the registry."""

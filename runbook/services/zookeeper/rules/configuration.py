@@ -130,9 +130,8 @@ def myid(member: ZooKeeperOnHost) -> Iterator[Finding]:
         finding = member.finding(MYID_MISSING, f"{path} does not exist")
     is_read_already = member.process is not None and not member.serves
     needs_restart = is_read_already and member.host.need(Platform()).has_systemd
-    if needs_restart or any(
-        _describe_wrong_members(member)
-    ):  # the expected id may be another member's; chapter 1 has guards
+    # The expected id may be another member's; chapter 1 has guards.
+    if needs_restart or any(_describe_wrong_members(member)):
         yield finding
     else:
         yield member.then_start(finding, f"echo {expected} > {shlex.quote(path)}", writes=(myid_path(member.site),))

@@ -34,10 +34,8 @@ DAMAGED = KnownCause(
     hint=_WAY_OUT,
     on_host="ls -l {stores}",
     source="recorded from ZooKeeper 3.8.0: log-crc.log, no-snapshot.log",
-    pattern=re.compile(
-        rf"CRC check failed|invalid magic number|{_NO_SNAPSHOT}|Unreasonable length = (-\d|\d{{9}})|"
-        r"Last transaction was partial|(transaction|snapshot).*(EOFException|corrupt)"
-    ),
+    pattern=rf"CRC check failed|invalid magic number|{_NO_SNAPSHOT}|Unreasonable length = (-\d|\d{{9}})|"
+    r"Last transaction was partial|(transaction|snapshot).*(EOFException|corrupt)",
 )
 GONE = KnownCause(
     "zookeeper.data-gone",
@@ -122,7 +120,7 @@ def data_files(member: ZooKeeperOnHost) -> Iterator[Finding]:
         evidence = "; ".join(f"{'; '.join(damages)} (in {store})" for damages, store in places if damages)
         # Snapshots are valid without the logs after them, but logs are not without their snapshots.
         yield _build_damage_finding(member, evidence, report.stores if damaged else report.stores[-1:])
-    elif member.has_ended and DAMAGED.pattern and (line := next(filter(DAMAGED.pattern.search, member.complaints), "")):
+    elif member.has_ended and (line := next(filter(DAMAGED.search, member.complaints), "")):
         finding = _build_damage_finding(member, _add_replayed_logs(report, f"log: {line}"), report.stores)
         if _NO_SNAPSHOT in line:
             hint = "If 3.4 was replaced before it had written a snapshot, start once with snapshot.trust.empty=true"

@@ -1,7 +1,5 @@
 """The causes that the log of a member reveals. Their texts may use the paths of `ZooKeeperOnHost.finding`."""
 
-import re
-
 from runbook.cluster.causes import KnownCause
 from runbook.services.common.precautions import KEEP_QUORUM
 from runbook.services.common.rules.daemon import ROLLOUT
@@ -33,7 +31,7 @@ def _define_log_cause(
         source=source,
         command=command,
         on_host=on_host,
-        pattern=re.compile(pattern),
+        pattern=pattern,
     )
 
 

@@ -1,6 +1,5 @@
 """The causes that any daemon can have, on models of a master's host."""
 
-import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -29,7 +28,7 @@ from tests.support.models.host import ModelHost
 HOSTS = ", ".join(f"{{name: node{n}, address: 198.51.100.1{n}, roles: [zookeeper, mesos_master]}}" for n in (1, 2, 3))
 SITE = Site.parse(f"name: test\nhosts: [{HOSTS}]\n", Path("test.yml"))
 PROGRAM, UNIT = "/usr/sbin/mesos-master", "mesos-master"
-BAD_FLAG = KnownCause("x.flag", "a flag", hint="remove {flag}", source="x", pattern=re.compile(r"flag '(?P<flag>\w+)'"))
+BAD_FLAG = KnownCause("x.flag", "a flag", hint="remove {flag}", source="x", pattern=r"flag '(?P<flag>\w+)'")
 START = "systemctl start mesos-master"
 
 

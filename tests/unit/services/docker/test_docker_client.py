@@ -67,7 +67,7 @@ def test_engine_that_does_not_answer_has_a_problem(output: Printed, problem: str
 
 def test_containers_have_the_task_of_their_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     on_hosts(monkeypatch, lambda host: with_a_task() if host == "node1" else NO_DOCKER)
-    frame = client.containers(Hosts.of(site()))
+    frame = list_containers(Hosts.of(site()))
     assert list(frame["host"]) == ["node1", "node1"]
     assert list(frame["container"].str[:6]) == ["by-han", "mesos-"]
     assert frame["task"].isna().tolist() == [True, False]
@@ -78,7 +78,7 @@ def test_containers_have_the_task_of_their_environment(monkeypatch: pytest.Monke
 
 def test_a_container_that_cannot_be_inspected_is_listed(monkeypatch: pytest.MonkeyPatch) -> None:
     on_hosts(monkeypatch, lambda host: with_a_task() | {InspectedContainer: Fetched(1, "[]", "devmapper: no device")})
-    frame = client.containers(Hosts.of(site()).only("node1"))
+    frame = list_containers(Hosts.of(site()).only("node1"))
     assert frame["task"].isna().tolist() == [True, True]
 
 

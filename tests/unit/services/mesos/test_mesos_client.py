@@ -142,7 +142,7 @@ def standby(servers: list[Loopback]) -> Answers:
 def test_the_leader_is_found_through_a_standby() -> None:
     with site(None, standby, leader) as (masters, _):
         assert masters.leader() is masters.masters[2]
-        assert masters.state()["slaves"]
+        assert masters.leader().state()["slaves"]
     with (
         serving(master_answers("leader")) as elsewhere,
         site(lambda _: master_answers("nonleader1", leader=f"//{elsewhere.address}")) as (masters, _),
@@ -152,7 +152,7 @@ def test_the_leader_is_found_through_a_standby() -> None:
 
 def test_without_a_leader_the_answer_of_each_master_is_named() -> None:
     with site(None, standby) as (masters, servers), pytest.raises(NoLeader) as caught:
-        masters.state()
+        masters.leader().state()
     assert "m0: mesos-master on m0" in caught.value.message
     assert f"m1 names {servers[1].address}, which does not lead" in caught.value.message
     with pytest.raises(NoLeader, match="the site has none"):
