@@ -26,8 +26,7 @@ import requests
 
 from benchmarks import report
 from benchmarks.report import Sheet
-from runbook.services.registry import Registry
-from runbook.services.registry.client import CONNECTIONS, PAGE
+from runbook.services.registry.client import CONNECTIONS, PAGE, Registry
 from tests.support.programs.registry import program, running
 
 ROUNDS = 3

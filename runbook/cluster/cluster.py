@@ -14,12 +14,10 @@ import threading
 from collections.abc import Callable, Hashable
 from contextlib import AbstractContextManager, ExitStack
 from functools import partial, update_wrapper, wraps
-from typing import TYPE_CHECKING, Any, ClassVar, Concatenate, Self
+from typing import Any, ClassVar, Concatenate, Self
 
 from runbook.site import Role, Site
-
-if TYPE_CHECKING:
-    from runbook.engine.hosts import Hosts
+lazy from runbook.engine.hosts import Hosts  # a cluster that is well is not asked over SSH
 
 
 class Cluster:
@@ -49,8 +47,6 @@ class Cluster:
     @property
     def hosts(self) -> Hosts:
         """The connections, for what only a host can tell."""
-        from runbook.engine.hosts import Hosts  # a cluster that is well is not asked over SSH
-
         with self._turn:
             if self._hosts is None:
                 self._hosts = self._opened.enter_context(Hosts.of(self.site))

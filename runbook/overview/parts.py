@@ -24,6 +24,7 @@ from runbook.services.zookeeper.ensemble import Ensemble
 from runbook.services.zookeeper.questions import divergence, zookeeper_ensemble
 from runbook.site import Site
 from runbook.views.findings import Finding, Severity
+lazy from runbook.services.marathon.rules.scheduling import dying  # its imports would slow a healthy `status`
 
 NAMED = 5
 """How many hosts or apps a summary names."""
@@ -122,8 +123,6 @@ def _add_dying_apps(status: PartStatus, cluster: ExaminedCluster) -> PartStatus:
     """Return the row of the apps as at least a warning if one keeps dying. Marathon's counts hide that."""
     if not any(has_just_failed(app, cluster.time) for app in listed_apps(cluster)):
         return status
-    from runbook.services.marathon.rules.scheduling import dying  # its imports would slow a healthy `status`
-
     try:
         names = [item.subject for item in dying.function(cluster) if isinstance(item, Finding)]
     except RunbookError:

@@ -18,7 +18,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first
@@ -39,8 +38,11 @@ from runbook.overview.parts import (
 from runbook.site import Role, Site
 from runbook.views.findings import DEAD_HOST_ID, Severity
 
-if TYPE_CHECKING:
-    from runbook.overview.changed import Comparison
+# These import rules, SSH or the steps of all chapters, which a program that only judges answers does not need.
+lazy from runbook.overview.changed import Comparison, compare_unwell
+lazy from runbook.overview.mysql_row import ask_mysql
+lazy from runbook.overview.open_changes import find_running_apply
+lazy from runbook.overview.vitals import Vitals, select_hosts_to_read
 
 Ask = Callable[[ExaminedCluster], Iterator[PartStatus]]
 
@@ -93,8 +95,6 @@ class ClusterStatus:
                 return status
             diagnosis = _find_causes_once(cluster)
             if compare:
-                from runbook.overview.changed import compare_unwell  # it imports the steps of all chapters
-
                 status = replace(status, comparisons=tuple(compare_unwell(cluster, status.parts, diagnosis)))
             parts = _doubt_rows_of_dead_hosts(status.parts, diagnosis, cluster)
             return replace(status, parts=parts, diagnosis=diagnosis)
@@ -119,11 +119,6 @@ def _read_status(cluster: ExaminedCluster, without: Collection[str], *, explain:
 
     With `explain`, the first unhealthy row starts the search for causes, whose result `cluster` caches.
     """
-    # These import rules and SSH, which a program that only judges answers does not need.
-    from runbook.overview.mysql_row import ask_mysql
-    from runbook.overview.open_changes import find_running_apply
-    from runbook.overview.vitals import Vitals, select_hosts_to_read
-
     site = cluster.site
     asks: list[Ask] = [ask for role, ask in _ASKS.items() if site.having(role)]
     if not asks:

@@ -24,6 +24,7 @@ from runbook.services.docker.rules.defaults import not_reached
 from runbook.services.platform.rules.directories import mysql_directory
 from runbook.site import Site
 from runbook.views.findings import Finding, Severity
+lazy from runbook.overview.vital_rules import examine  # its imports take as long as a healthy `status`
 
 HOSTS = "hosts"
 CHANGE = "change"
@@ -61,8 +62,6 @@ class Vitals:
             not_seen.append(f"disks, kernel and Docker of {first(list(failures), NAMED)}: {reason}")
         faults: Mapping[str, Sequence[Finding]] = {}
         if suspects:
-            from runbook.overview.vital_rules import examine  # its imports take as long as a healthy `status`
-
             faults, gaps = examine(cluster, suspects)
             not_seen += [gap.summary for gap in gaps]
         read = [name for name in names if name not in failures]

@@ -15,6 +15,7 @@ from runbook.site.declared import DECLARED_IN, DaemonRole
 from runbook.site.errors import type_mismatch
 from runbook.site.schema import SiteParameters
 from runbook.site.values import as_switch
+lazy from runbook.secrets.recognition import holds_secret, is_plain_secret  # most sites need none of its patterns
 
 Refusal = tuple[str, str]
 """A message and its hint."""
@@ -139,13 +140,9 @@ class SettingRules:
 
     def is_secret(self, name: str, value: Any) -> bool:
         """Return whether a value is certainly a secret."""
-        from runbook.secrets.recognition import is_plain_secret  # compiles patterns that most sites do not need
-
         return is_plain_secret(name, value) and self.looks_secret(name, value)
 
     def looks_secret(self, name: str, value: Any) -> bool:
-        from runbook.secrets.recognition import holds_secret  # compiles patterns that most sites do not need
-
         return holds_secret(name, value)
 
     def locate_secret(self, name: str) -> str:

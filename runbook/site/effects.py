@@ -17,6 +17,7 @@ from runbook.site.roles import Role
 from runbook.site.schema import SiteParameters
 from runbook.site.source import Location, ParameterFile
 from runbook.site.values import is_public_key
+lazy from runbook._util import public_keys  # loads pyrage
 
 _SECTIONS: Mapping[str, Role] = {
     "zookeeper": "zookeeper",
@@ -75,8 +76,6 @@ def _find_unusable_recipients(site: SiteParameters, file: ParameterFile) -> Iter
     """
     if not site.backups.recipients:
         return
-    from runbook._util import public_keys  # loads pyrage
-
     for position, recipient in enumerate(site.backups.recipients):
         try:
             if is_public_key(recipient):

@@ -9,6 +9,7 @@ from runbook.site.errors import did_you_mean
 from runbook.site.roles import Role
 from runbook.site.schema import ArtifactParameters, ImageParameters, SiteParameters
 from runbook.site.source import Location, ParameterFile
+lazy from runbook.site import zookeeper_archive  # imports tarfile, which loading a site does not need
 
 UPLOADS: Mapping[str, tuple[Role, str]] = {
     "zookeeper.artifact": ("zookeeper", "artifacts"),
@@ -43,8 +44,6 @@ def missing_files(
     A file is unusable if it is not declared, is missing, cannot be read, or has a wrong SHA-256.
     `skip_unknown`: leave out the files with `UNKNOWN_SHA256`, and Marathon's RPM file if it is not declared.
     """
-    from runbook.site import zookeeper_archive  # imports tarfile, which loading a site does not need
-
     present = {role for role in roles if site.having(role)}
     needed: dict[Location, ImageParameters | ArtifactParameters] = {}
     if "docker" in present:

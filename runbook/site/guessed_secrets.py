@@ -10,6 +10,7 @@ from runbook.site.declared import DECLARED_IN, DaemonRole
 from runbook.site.declared_rules import SETTING_RULES
 from runbook.site.schema import SiteParameters
 from runbook.site.source import Location, as_location
+lazy from runbook.secrets.recognition import register_guessed  # compiles patterns that most sites do not need
 
 
 @dataclass(frozen=True)
@@ -29,8 +30,6 @@ class GuessedSecret:
 
     def register(self) -> None:
         """Register the value as a secret, so that this process masks it in every output."""
-        from runbook.secrets.recognition import register_guessed  # compiles patterns that most sites do not need
-
         register_guessed(self.name, self.value)
 
     def mask_in(self, parameters: Any) -> None:

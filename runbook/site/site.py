@@ -15,7 +15,7 @@ import json
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from pydantic import PrivateAttr, TypeAdapter, ValidationError, ValidationInfo, create_model, model_validator
 
@@ -39,10 +39,8 @@ from runbook.site.schema import (
 )
 from runbook.site.source import Location, ParameterFile, read_text
 from runbook.site.yaml_source import parse
-
-if TYPE_CHECKING:  # like ssh_resolution, imported only for a site that has the parameter
-    from runbook.site.software import Software
-
+lazy from runbook.site.software import Software, missing_packages, with_software
+lazy from runbook.site.ssh_resolution import routes  # both only for a site that has the parameter
 
 _SECRETS: Mapping[str | int, tuple[frozenset[str], tuple[Role, ...]]] = {
     "apps": (frozenset({"4", "5"}), ("marathon",)),
@@ -150,15 +148,11 @@ class Site(overrides.OverridableSite):
         myids = dict(zip((host.name for host in self.having("zookeeper")), self.member_ids, strict=True))
         hosts = tuple(self._fill_host_defaults(host, myids.get(host.name)) for host in self.hosts)
         if any(host.ssh.config for host in hosts) and not self._is_standalone:
-            from runbook.site.ssh_resolution import routes
-
             resolved = routes(hosts, file)
             hosts = tuple(host.routed(resolved[host.name]) if host.name in resolved else host for host in hosts)
         # `approvals` counts as set, so that a dump of the set fields stays as it was for stored files.
         site = self.model_copy(update={"hosts": hosts, "apps": dict(declared.definitions), "approvals": self.approvals})
         if self.software is not None and not self._is_standalone:
-            from runbook.site.software import with_software
-
             software, uploads = with_software(self, file)
             site = site.model_copy(update=uploads)
             site._software = software
@@ -311,8 +305,6 @@ class Site(overrides.OverridableSite):
         A file is unusable if it is not declared, is missing, cannot be read, or has a wrong SHA-256. All files are read
         completely; no host is contacted. `skip_unknown`: leave out the files whose SHA-256 is given as zeros.
         """
-        from runbook.site.software import missing_packages
-
         packages = missing_packages(self, self._software, self._file, roles) if self._software else ()
         return sorted([*files.missing_files(self, self._file, roles, skip_unknown=skip_unknown), *packages])
 

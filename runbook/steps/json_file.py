@@ -6,16 +6,14 @@ import json
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+
+lazy from pydantic import JsonValue
 
 from runbook.engine.change import Change
 from runbook.engine.step import check_path
 from runbook.errors import StepFailed
 from runbook.hosts.ssh.shell import quote
 from runbook.steps.files import EditedFile
-
-if TYPE_CHECKING:
-    from pydantic import JsonValue
 
 _BOM = b"\xef\xbb\xbf"
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from runbook.engine.change import Change, ChangePayload
 from runbook.engine.diff import Differences, before_after
@@ -23,10 +23,8 @@ from runbook.steps import yum
 from runbook.steps.daemons import roles_of_package
 from runbook.steps.installing import installed_as, instead_of_installing
 from runbook.steps.saved import install_script, to_install, with_files
-
-if TYPE_CHECKING:
-    from runbook.site import Role, Site
-    from runbook.site.software import SavedPackage, Software
+lazy from runbook.site import Role, Site
+lazy from runbook.site.software import SavedPackage, Software
 
 _NONE = "not installed"
 

@@ -10,15 +10,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.packages import ProvidedVersions
 from runbook.steps.rpm_header import Tag, header_of
-
-if TYPE_CHECKING:
-    from runbook.site.software import SavedPackage, Software
+lazy from runbook.site.software import SavedPackage, Software
 
 _COMPARISON, _EQUAL = 0b1110, 0b1000
 

@@ -6,15 +6,12 @@ Sources: yum(8), yum.conf(5), yum-versionlock(1); runs of yum 3.4.3 (tests/paylo
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING
 
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.yum import QUERY, SKIPPING, Offer, OfferedPackage
 from runbook.hosts.ssh.shell import quote
-
-if TYPE_CHECKING:
-    from runbook.site.software import Software
+lazy from runbook.site.software import Software
 
 _LITERAL = "--setopt=obsoletes=0"
 """Otherwise yum 3 installs the newest package that obsoletes the named one. That still replaces what it obsoletes."""

@@ -7,7 +7,7 @@ import pytest
 from playwright.sync_api import Browser, expect
 
 import rehearsal as labs
-from runbook.services.registry_web import RegistryWeb
+from runbook.services.registry_web.chapter import RegistryWeb
 from tests.support.lab.registry_page import LISTED, PAGE_PORT, REGISTRY_PORT, Prepared, prepared
 
 pytestmark = [pytest.mark.browser, pytest.mark.lab]

@@ -8,7 +8,7 @@ from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql.checks import Placement
 from runbook.services.mysql.client import Account
-from runbook.services.registry import Registry
+from runbook.services.registry.client import Registry
 from runbook.site import Site
 from tests.support.lab.asking import Ask
 from tests.support.lab.chapters import Operate

@@ -11,7 +11,7 @@ from runbook.operations.move_registry.steps import tags_of
 from runbook.services.marathon.apps.deployments import follow
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.normal_form import image_of
-from runbook.services.registry import Registry
+from runbook.services.registry.client import Registry
 from runbook.services.registry.names import digest_of
 from runbook.site import Site
 from tests.support.lab.asking import Ask

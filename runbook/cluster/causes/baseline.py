@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from runbook.errors import RecordError
+lazy from runbook.records import journal, record  # `runbook status` has no baseline
 
 CHAPTER, NAME = "cluster_check", "measured"
 """The name of the operation, and the name under which its records store the numbers."""
@@ -53,8 +54,6 @@ def read_earlier_checks(directory: Path, site: str) -> Iterator[dict[str, Any]]:
 
     `directory` is the record of the current check, which is left out.
     """
-    from runbook.records import journal, record  # `runbook status` has no baseline
-
     own = re.compile(rf"\d+T\d+Z-{re.escape(site)}-[0-9a-f]{{6}}")  # as `record.new_name` writes it
     records = [path for path in record.all_of(directory.parent) if own.fullmatch(path.name) and path != directory]
     for path in reversed(records[-SEARCHED:]):

@@ -6,7 +6,7 @@ import re
 import shlex
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from runbook._util.wording import first
 from runbook.cluster.causes.areas import ROLE, Area, only_runs_tasks
@@ -25,9 +25,7 @@ from runbook.hosts.ssh import silence
 from runbook.site import Role, Site
 from runbook.views.findings import ApplyCommand, Finding, Findings, Severity
 from runbook.views.headroom import Gauge
-
-if TYPE_CHECKING:
-    from runbook.engine.hosts import Hosts
+lazy from runbook.engine.hosts import Hosts
 
 NOT_EXAMINED = KnownCause(
     "runbook.not-examined",

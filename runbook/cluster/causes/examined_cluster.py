@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from runbook.cluster.causes.ailing_host import AilingHost
 from runbook.cluster.causes.areas import AREA
@@ -16,10 +16,7 @@ from runbook.cluster.causes.thresholds import Thresholds
 from runbook.cluster.cluster import Cluster, KeptAnswer
 from runbook.hosts.facts import HostFacts
 from runbook.site import Role, Site
-
-if TYPE_CHECKING:
-    from runbook.engine.hosts import Hosts
-
+lazy from runbook.engine.hosts import Hosts
 
 PATIENCE = 5.0
 """Timeout in seconds for a login, a program or a daemon during an interactive diagnosis."""

@@ -20,6 +20,7 @@ from runbook.errors import (
     SecretError,
 )
 from runbook.hosts.presence import Presence, failed_tunnel, presence_of
+lazy from runbook.hosts.ssh.connection import is_closed_port  # paramiko is slow to import
 
 _state = threading.local()
 
@@ -129,8 +130,6 @@ def obstacle_of(error: RunbookError) -> Obstacle | None:
 
 def _classify_login_error(error: HostUnreachable) -> Obstacle:
     """Return the obstacle for a failed SSH login: a closed port, silence, or else BARRED."""
-    from runbook.hosts.ssh.connection import is_closed_port  # paramiko is slow to import
-
     if error.is_of_gateway:
         return Obstacle.BARRED
     if type(error) is not HostUnreachable and not isinstance(error, HostTimeout):

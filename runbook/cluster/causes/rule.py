@@ -4,16 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
 from runbook.cluster.causes.areas import Area
 from runbook.cluster.causes.cause import KnownCause
-
-if TYPE_CHECKING:
-    from runbook.cluster.causes.examined_cluster import ExaminedCluster
-    from runbook.hosts.facts import HostFacts
-    from runbook.views.findings import Finding
-    from runbook.views.headroom import Gauge
+lazy from runbook.cluster.causes.examined_cluster import ExaminedCluster
+lazy from runbook.hosts.facts import HostFacts
+lazy from runbook.views.findings import Finding
+lazy from runbook.views.headroom import Gauge
 
 type Judged = Iterable[Finding | Gauge]
 """What a rule yields. A gauge is a measured value with its limit, which the daily check draws."""

@@ -72,7 +72,7 @@ def _create_containers_source(site: Site, changed: Changed) -> Source[Any]:
 
 def _create_registry_source(site: Site, changed: Changed) -> Source[Any]:
     """Return a source, not yet started, that reads the registry's repositories every two minutes, and probes it."""
-    from runbook.services.registry import Registry
+    from runbook.services.registry.client import Registry
 
     def read(publish: Callable[[Any], None]) -> None:
         with Registry.of(site) as registry:  # its secrets are resolved here: without them, only this source fails

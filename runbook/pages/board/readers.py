@@ -38,7 +38,7 @@ from runbook.site import Site
 
 if TYPE_CHECKING:
     from runbook.engine.hosts import Hosts
-    from runbook.services.registry import Registry
+    from runbook.services.registry.client import Registry
 
 EVENTS = 500
 """Number of events that are kept."""

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from runbook.engine.modes import Mode
 from runbook.pages.chapter import PageChapter
 from runbook.pages.gate import PageApproval
-from runbook.services.registry import Registry
+from runbook.services.registry.client import Registry
 from runbook.services.registry.tags import DeleteImage, TagImage
 from runbook.site import Site
 from runbook.steps.api import ApiStep

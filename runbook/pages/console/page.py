@@ -26,7 +26,7 @@ from runbook.pages.scrolling import ScrollAnchor
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.widgets import PagedList, button, row, set_visible
 from runbook.pages.workers import CancelToken, Worker
-from runbook.services.registry import Registry
+from runbook.services.registry.client import Registry
 from runbook.services.registry.names import repository_name, tag_name
 from runbook.services.registry.tags import DeleteImage, TagImage
 from runbook.site import Site

@@ -13,7 +13,8 @@ from runbook.pages.console.search import newest_first
 from runbook.pages.workers import CancelToken, Throttle
 
 if TYPE_CHECKING:
-    from runbook.services.registry import ImageConfig, Manifest, Registry
+    from runbook.services.registry.client import Registry
+    from runbook.services.registry.manifests import ImageConfig, Manifest
 
 COMPARED = 200
 """Maximum number of tags whose manifests are read to find shared layers. (Deleting an image reads all manifests.)"""

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 
 from runbook.errors import RunbookError
 from runbook.pages.workers import CancelToken, Throttle
-from runbook.services.registry import Registry
+from runbook.services.registry.client import Registry
 from runbook.services.registry.names import image_reference
 
 BATCH = 64

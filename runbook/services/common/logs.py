@@ -16,7 +16,7 @@ from runbook.engine.hosts import Hosts
 from runbook.hosts.facts import Found, HostFacts, Unknown
 from runbook.hosts.facts.files import LinkStatus, PathStatus
 from runbook.hosts.facts.logs import JournalLines, LogEnd, MatchingLines
-from runbook.hosts.facts.processes import Process, started_at
+from runbook.hosts.facts.processes import Process
 from runbook.hosts.facts.system import Clock
 from runbook.secrets import mask
 from runbook.services.common.daemon.directories import DaemonDirectories

@@ -10,7 +10,7 @@ Source: recorded from Mesos 0.28.0 and 1.11.0; 'HTTP Endpoints' of Mesos' docume
 """
 
 import math
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property, lru_cache
 from typing import Any
 
@@ -258,7 +258,6 @@ class ClusterState(msgspec.Struct, frozen=True, dict=True):
         """The completed tasks that failed or were lost, the last one first. Mesos keeps up to 1000 per framework."""
         ended = (task for framework in self.frameworks for task in framework.completed_tasks if task.state in FAILED)
         return sorted(ended, key=lambda task: task.ended or 0.0, reverse=True)
-
 
     def framework(self, framework_id: str | None) -> FrameworkRecord | None:
         """Return the registered framework with this id, or None."""

@@ -134,26 +134,16 @@ class Manifest:
 
 
 @dataclass(frozen=True)
-class BuildStep:
-    """One step of the build of an image. An `empty` one left no layer."""
-
-    created: datetime | None
-    created_by: str
-    empty: bool
-
-
-@dataclass(frozen=True)
 class ImageConfig:
     """The configuration of an image, without its environment, which may contain secrets.
 
-    `commands` are the commands that created the layers, the lowest layer first; `history` has all steps.
+    `commands` are the commands that created the layers, the lowest layer first.
     """
 
     created: datetime | None = None
     architecture: str | None = None
     os: str | None = None
     commands: tuple[str, ...] = ()
-    history: tuple[BuildStep, ...] = field(default=(), kw_only=True, compare=False)
     settings: _Json = field(default_factory=dict, kw_only=True, compare=False)
     """WorkingDir, User, ExposedPorts and Volumes, as far as the image has them."""
 
@@ -165,13 +155,8 @@ class ImageConfig:
         """
         with _malformed_as_value_error():
             content = json.loads(raw)
-            history = tuple(
-                BuildStep(
-                    _parse_time(step.get("created")), str(step.get("created_by", "")), bool(step.get("empty_layer"))
-                )
-                for step in content.get("history") or ()
-            )
-            return cls._from_json(content, history)
+            steps = (step for step in content.get("history") or () if not step.get("empty_layer"))
+            return cls._from_json(content, tuple(str(step.get("created_by", "")) for step in steps))
 
     @classmethod
     def of_schema1(cls, manifest: Manifest) -> ImageConfig:
@@ -179,22 +164,15 @@ class ImageConfig:
         with _malformed_as_value_error():
             steps = [json.loads(step["v1Compatibility"]) for step in reversed(json.loads(manifest.raw)["history"])]
             commands = tuple(" ".join(map(str, (s.get("container_config") or {}).get("Cmd") or ())) for s in steps)
-            history = (
-                BuildStep(_parse_time(s.get("created")), text, False) for s, text in zip(steps, commands, strict=True)
-            )
-            return cls._from_json(steps[-1], tuple(history))
+            return cls._from_json(steps[-1], commands)
 
     @classmethod
-    def _from_json(cls, content: _Json, history: tuple[BuildStep, ...]) -> ImageConfig:
-        """Build the configuration from its parsed JSON and its build history."""
-        commands = tuple(step.created_by for step in history if not step.empty)
+    def _from_json(cls, content: _Json, commands: tuple[str, ...]) -> ImageConfig:
         created = _parse_time(content.get("created"))
         config = content["config"] if isinstance(content.get("config"), dict) else {}
         kinds = {"WorkingDir": str, "User": str, "ExposedPorts": dict, "Volumes": dict}
         settings = {name: config[name] for name, kind in kinds.items() if isinstance(config.get(name), kind)}
-        return cls(
-            created, content.get("architecture"), content.get("os"), commands, history=history, settings=settings
-        )
+        return cls(created, content.get("architecture"), content.get("os"), commands, settings=settings)
 
 
 def manifest_tree(manifest: Manifest, read: Callable[[str, str], Manifest]) -> list[Manifest]:

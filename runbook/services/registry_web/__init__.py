@@ -6,7 +6,3 @@
 - `rules`: whether web UI, registry, network or variables are at fault (8.3.2).
 - `chapter`: chapter 8.
 """
-
-from runbook.services.registry_web.chapter import RegistryWeb
-
-__all__ = ["RegistryWeb"]

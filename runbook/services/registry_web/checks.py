@@ -7,7 +7,7 @@ import pandas as pd
 
 from runbook._util.wording import first, plural
 from runbook.engine.checks import CheckOutcome
-from runbook.services.registry import Registry
+from runbook.services.registry.client import Registry
 from runbook.services.registry.container import ContainerReport
 from runbook.services.registry_web.client import PAGES, Listing, read_listing, web_ui
 from runbook.services.registry_web.steps import queried_address

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 from rehearsal_support.programs import real_command
 
-from runbook.services.registry import Registry
+from runbook.services.registry.client import Registry
 from tests.support.programs import registry as registry_daemon
 from tests.support.programs.registry import Pusher, running
 

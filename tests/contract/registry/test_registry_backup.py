@@ -19,7 +19,7 @@ from runbook.errors import BackupError, EndpointUnreachable, HostDiskFull, StepF
 from runbook.operations.backup.registry.part import RegistryPart, SavedRegistry
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.move_registry.steps import all_tags, tags_of
-from runbook.services.registry import Registry
+from runbook.services.registry.client import Registry
 from runbook.services.registry.directory import StorageDirectory
 from runbook.services.registry.manifests import SCHEMA1_SIGNED
 from runbook.services.registry.names import ImageName

@@ -18,7 +18,8 @@ from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode, Status
 from runbook.errors import CheckFailed, EndpointUnreachable, StepFailed
 from runbook.services.marathon.client import Marathon
-from runbook.services.registry import Registry, garbage
+from runbook.services.registry import garbage
+from runbook.services.registry.client import Registry
 from runbook.services.registry.garbage import CollectGarbage, dry_run
 from runbook.services.registry.needed import NeededContent
 from runbook.services.registry.tags import DeleteImage

@@ -8,8 +8,9 @@ import pytest
 import requests
 
 from runbook.errors import BlobUnknown, ManifestUnknown, MountRefused, RepositoryUnknown
-from runbook.services.registry import Registry, layers_table, repositories_table, survey, tags_table
+from runbook.services.registry.client import Registry
 from runbook.services.registry.manifests import SCHEMA1_SIGNED, ImageConfig, Manifest, manifest_digest
+from runbook.services.registry.tables import layers_table, repositories_table, survey, tags_table
 from tests.support.programs.registry import (
     DOCKER_LIST,
     DOCKER_MANIFEST,

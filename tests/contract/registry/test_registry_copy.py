@@ -8,7 +8,7 @@ from runbook.engine.gates.approval import Approval
 from runbook.engine.modes import Mode
 from runbook.errors import DigestMismatch
 from runbook.operations.move_registry.steps import CopiedTags, tags_of
-from runbook.services.registry import Registry
+from runbook.services.registry.client import Registry
 from runbook.steps import api
 from tests.support.programs.registry import Pusher, digest, layer, running
 

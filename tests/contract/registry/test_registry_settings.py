@@ -22,8 +22,9 @@ from runbook.errors import (
 )
 from runbook.overview.status import ClusterStatus
 from runbook.secrets import Secret
-from runbook.services.registry import Registry, survey, tags_table
+from runbook.services.registry.client import Registry
 from runbook.services.registry.rules import server
+from runbook.services.registry.tables import survey, tags_table
 from runbook.site import Site
 from tests.support.doubles.token_server import TokenServer
 from tests.support.models.host import ModelHost

@@ -11,7 +11,7 @@ import bcrypt
 from rehearsal.doubles.registry_web.server import Server, Settings
 from runbook.secrets import Secret
 from runbook.services.common.http.client import Endpoint
-from runbook.services.registry import Registry
+from runbook.services.registry.client import Registry
 from runbook.services.registry_web.checks import compare
 from runbook.services.registry_web.client import read_listing
 from tests.support.programs.registry import Pusher, layer, running

@@ -13,8 +13,8 @@ from functools import cache
 from typing import Any
 
 from runbook.errors import ManifestUnknown, RepositoryUnknown
-from runbook.services.registry import ImageConfig, Manifest, Registry
-from runbook.services.registry.manifests import DOCKER_LIST, DOCKER_MANIFEST
+from runbook.services.registry.client import Registry
+from runbook.services.registry.manifests import DOCKER_LIST, DOCKER_MANIFEST, ImageConfig, Manifest
 from runbook.services.registry.names import digest_of
 
 PAGE = 1000

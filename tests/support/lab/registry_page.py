@@ -15,7 +15,7 @@ from rehearsal import Lab, Node
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
 from runbook.services.docker import steps as docker_steps
-from runbook.services.registry import Registry
+from runbook.services.registry.client import Registry
 from runbook.site import Site
 from runbook.steps.containers import Container
 from runbook.steps.images import Image

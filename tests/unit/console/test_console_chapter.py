@@ -19,7 +19,7 @@ from runbook.pages.panel import SessionPanel
 from runbook.pages.session import ActionRun
 from runbook.records import journal, record, verification
 from runbook.run.locks.lock import Holder, SiteLock
-from runbook.services.registry import Registry
+from runbook.services.registry.client import Registry
 from runbook.services.registry.garbage import CollectGarbage, Garbage, GarbageBlob
 from runbook.services.registry.tags import DeleteImage
 from runbook.site import Site

@@ -18,9 +18,11 @@ from runbook.operations.lost import LostHosts
 from runbook.operations.move_registry import MoveRegistry, chapter
 from runbook.operations.move_registry.steps import AppImage, CopiedTags, ImageName, tags_of
 from runbook.services.marathon.client import AppChange, Marathon
-from runbook.services.registry import Manifest, Registry, checks
+from runbook.services.registry import checks
 from runbook.services.registry.chapter import RegistryChapter
+from runbook.services.registry.client import Registry
 from runbook.services.registry.directory import StorageDirectory, StoredFiles
+from runbook.services.registry.manifests import Manifest
 from runbook.site import Site
 from runbook.steps import api
 from tests.support.doubles.registry import FakeRegistry

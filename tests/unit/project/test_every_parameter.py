@@ -32,7 +32,8 @@ from runbook.hosts.ssh.login import Login
 from runbook.operations.backup.arguments import BackupSource
 from runbook.operations.backup.saving import BackUp
 from runbook.operations.cluster_check.comparison import SectionComparison, SectionMemory, SectionReading
-from runbook.overview import Overview, preflight
+from runbook.overview import preflight
+from runbook.overview.chapter import Overview
 from runbook.records import notification
 from runbook.records.record import history_of
 from runbook.run import anchors

@@ -65,12 +65,6 @@ class DaemonContainer:
         return f"{self.program} runs in the container {self.name}"
 
     @property
-    def directories(self) -> tuple[str, ...]:
-        """The mounts and volumes on the host's disks to which the container may write."""
-        paths = self.details.writable_paths if self.details else ()
-        return tuple(path for path in paths if not is_system_path(path))
-
-    @property
     def config_file(self) -> str | None:
         """The path by which the host reads the file of settings; None if the daemon is down, or has flags instead."""
         return None

@@ -15,7 +15,7 @@ from runbook.hosts.facts.replies import HttpReply
 from runbook.secrets import Secret
 from runbook.services.common.precautions import RESTART_DOCKER
 from runbook.services.docker.rules.published import blocked
-from runbook.services.registry import Registry
+from runbook.services.registry.client import Registry
 from runbook.services.registry.rules.served import APPLY, CAUSES, ServedPort, complaint, log_since_start
 from runbook.services.registry.rules.server import failure
 from runbook.services.registry_web.checks import compare

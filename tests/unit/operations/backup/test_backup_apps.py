@@ -18,7 +18,7 @@ from runbook.operations.backup.part import Part
 from runbook.operations.backup.selection import BackupSelection
 from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.client import Marathon
-from runbook.services.registry import Registry
+from runbook.services.registry.client import Registry
 from runbook.site import Site
 from runbook.store import Backup, Recipients, Store
 from tests.support.doubles.http_server import Loopback, Piece, Request, answer

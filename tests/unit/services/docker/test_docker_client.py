@@ -1,5 +1,6 @@
 """Questions to Docker, on recorded answers of Docker 20.10.24 and a published one of 1.12 with devicemapper."""
 
+import pandas as pd
 import pytest
 
 from runbook.engine.hosts import Hosts
@@ -63,6 +64,10 @@ def test_loop_files_are_a_warning() -> None:
 )
 def test_engine_that_does_not_answer_has_a_problem(output: Printed, problem: str) -> None:
     assert engine(output) == EngineInfo(problem=problem)
+
+
+def list_containers(hosts: Hosts) -> pd.DataFrame:
+    return client.containers_frame(client.container_records(hosts.examine(client.containers_on)))
 
 
 def test_containers_have_the_task_of_their_environment(monkeypatch: pytest.MonkeyPatch) -> None:

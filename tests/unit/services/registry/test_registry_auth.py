@@ -17,8 +17,8 @@ from runbook import secrets
 from runbook.errors import CredentialsRefused, EndpointUnreachable, NotReady, ServiceError, UnexpectedAnswer
 from runbook.secrets import Secret
 from runbook.services.common.http.client import Answer, Timeouts
-from runbook.services.registry import Registry
 from runbook.services.registry.auth import Challenge, RegistryAuth, challenges
+from runbook.services.registry.client import Registry
 from tests.support.doubles.http_server import Loopback, Piece, Request, answer
 
 USER, PASSWORD = "operator", "correct horse battery"

@@ -7,8 +7,9 @@ import pytest
 from runbook.engine.modes import Status
 from runbook.errors import ChapterFailed, CheckFailed, EndpointUnreachable, GateRefused, ParameterError
 from runbook.run.open_chapter.run import ChapterRun
-from runbook.services.registry import Registry, chapter
+from runbook.services.registry import chapter
 from runbook.services.registry.chapter import RegistryChapter
+from runbook.services.registry.client import Registry
 from tests.support.doubles.registry import FakeRegistry
 from tests.support.samples.certificates import Authority, write
 from tests.support.samples.registry_site import TLS, ZERO

@@ -16,8 +16,10 @@ from runbook.engine.targets import Targets
 from runbook.errors import CheckFailed, EndpointUnreachable, ManifestUnknown
 from runbook.hosts.facts.images import ImageDetails, InspectedImage
 from runbook.hosts.ssh.shell import Piece, question
-from runbook.services.registry import ImageConfig, Registry, checks
+from runbook.services.registry import checks
 from runbook.services.registry.checks import DockerCommand
+from runbook.services.registry.client import Registry
+from runbook.services.registry.manifests import ImageConfig
 from tests.support.doubles.registry import FakeRegistry, image
 from tests.support.hosts.local import LocalHost, write_program
 from tests.support.models.host import ModelHost, on_models

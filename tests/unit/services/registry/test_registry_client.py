@@ -35,7 +35,7 @@ from runbook.errors import (
 )
 from runbook.secrets import MASK, redact
 from runbook.services.common.http.client import Answer, Timeouts
-from runbook.services.registry import Registry
+from runbook.services.registry.client import Registry
 from runbook.services.registry.manifests import (
     DOCKER_MANIFEST,
     KINDS,

@@ -20,7 +20,8 @@ from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachabl
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.container_files import RegistryFiles
 from runbook.hosts.facts.fact import Probe
-from runbook.services.registry import Registry, garbage
+from runbook.services.registry import garbage
+from runbook.services.registry.client import Registry
 from runbook.services.registry.directory import StorageDirectory, StoredFiles
 from runbook.services.registry.garbage import (
     CollectGarbage,

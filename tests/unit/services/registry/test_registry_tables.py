@@ -10,21 +10,30 @@ import pytest
 
 from runbook.errors import AccessDenied, EndpointUnreachable
 from runbook.services.common.typed_table import Schema
-from runbook.services.registry import (
+from runbook.services.registry.client import Registry
+from runbook.services.registry.manifests import (
+    DOCKER_LIST,
+    DOCKER_MANIFEST,
+    OCI_INDEX,
+    OCI_MANIFEST,
+    SCHEMA1,
     Descriptor,
     ImageConfig,
     Manifest,
-    Registry,
+)
+from runbook.services.registry.names import digest_of
+from runbook.services.registry.tables import (
+    LAYERS,
+    REPOSITORIES,
+    TAGS,
     Survey,
     TaggedImage,
+    for_people,
     layers_table,
     repositories_table,
     survey,
     tags_table,
 )
-from runbook.services.registry.manifests import DOCKER_LIST, DOCKER_MANIFEST, OCI_INDEX, OCI_MANIFEST, SCHEMA1
-from runbook.services.registry.names import digest_of
-from runbook.services.registry.tables import LAYERS, REPOSITORIES, TAGS, for_people
 from tests.support.doubles.http_server import Loopback, Piece, Request, answer
 
 NOW = datetime(2016, 6, 3, tzinfo=UTC)
