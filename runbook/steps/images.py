@@ -13,6 +13,7 @@ import tarfile
 import zlib
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import chain
 from pathlib import Path
 
 from runbook._util.hashing import file_sha256, sha256
@@ -306,7 +307,9 @@ def _are_inherited(hosts: Hosts, steps: Callable[[HostParameters], list[FactStep
                 needed.setdefault(step, []).append(host.name)
     if {image.sha256 for image in needed} != {UNKNOWN_SHA256}:
         return False
-    answers = (*hosts.only(*names).examine(image.exists_on).values() for image, names in needed.items())
+    answers = chain.from_iterable(
+        hosts.only(*names).examine(image.exists_on).values() for image, names in needed.items()
+    )
     return all(answer is True for answer in answers)
 
 

@@ -151,13 +151,12 @@ class Marathon(HttpClient):
     def of(cls, site: Site, hosts: Sequence[HostParameters] = (), *, timeouts: Timeouts = TIMEOUTS) -> Self:
         """Return the client for the Marathon of a site; with `hosts`, for their instances only. Raises SecretError."""
         routes.use(site)
+        hosts = hosts or site.having("marathon")
         return cls(
-            {host.name: instance_url(site, host) for host in hosts or site.having("marathon")},
+            {host.name: instance_url(site, host) for host in hosts},
             timeouts=timeouts,
             protection=Protection.of_marathon(site),
-            announced_port={
-                host.name: site.on(host).marathon.announced_port for host in hosts or site.having("marathon")
-            },
+            announced_port={host.name: site.on(host).marathon.announced_port for host in hosts},
             kept={app_id(site.mysql.app): ["acceptedResourceRoles"]},  # MySQL has no parameter for it
             task_health=lambda: health_in_mesos(site),
         )
@@ -198,9 +197,8 @@ class Marathon(HttpClient):
     def app(self, name: str) -> App:
         """Return one app as `apps` does, and its tasks. Raises NotFound if it does not exist."""
         embeds = ["app.tasks", "app.counts", "app.deployments", "app.lastTaskFailure"]
-        (app,) = self._add_command_health(
-            [self._parse_object(self._send("GET", _build_app_path(name), embed=embeds), "app")["app"]]
-        )
+        app = self._parse_object(self._send("GET", _build_app_path(name), embed=embeds), "app")["app"]
+        (app,) = self._add_command_health([app])
         return self.with_task_definitions(app)
 
     def _add_command_health(self, apps: list[App]) -> list[App]:
@@ -259,9 +257,8 @@ class Marathon(HttpClient):
 
     def tasks(self, name: str | None = None) -> list[Json]:
         """Return the tasks of one app, or of all apps."""
-        return self._parse_list(
-            self._send("GET", "/v2/tasks" if name is None else f"{_build_app_path(name)}/tasks"), "tasks"
-        )
+        path = "/v2/tasks" if name is None else f"{_build_app_path(name)}/tasks"
+        return self._parse_list(self._send("GET", path), "tasks")
 
     def group_dependencies(self) -> dict[str, list[str]]:
         """Return the absolute ids of the dependencies of each group that has any."""
@@ -384,9 +381,8 @@ class Marathon(HttpClient):
             return None, []
         kept = [name for name in self._kept.get(current["id"], ()) if name not in desired]
         dropped = (*self.dropped_fields(desired), *kept)
-        compared = without_fields(
-            self.sendable(desired, current), (*dropped, "instances") if keep_instances else dropped
-        )
+        ignored = (*dropped, "instances") if keep_instances else dropped
+        compared = without_fields(self.sendable(desired, current), ignored)
         return current, differences(compared, without_fields(current, dropped))
 
     # changes
@@ -422,9 +418,8 @@ class Marathon(HttpClient):
         """Change the Docker image of an app, and nothing else. Raises NotFound."""
         current = self.app(name)
         container = current["container"]
-        return self._update_fields(
-            current, {"container": {**container, "docker": {**container["docker"], "image": image}}}
-        )
+        docker = {**container["docker"], "image": image}
+        return self._update_fields(current, {"container": {**container, "docker": docker}})
 
     def _update_fields(self, current: App, update: App, *, force: bool | None = None) -> AppChange:
         """Replace fields of the app `current`; through its group, if Marathon accepts no other update of that app."""

@@ -20,7 +20,7 @@ from runbook.errors import RunbookError
 from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import steps_by_host
-from runbook.services.common.daemon.reverting import RevertibleFlags, with_reverted
+from runbook.services.common.daemon.reverting import with_reverted_flags
 from runbook.services.common.http.client import Timeouts
 from runbook.services.marathon import guards
 from runbook.services.marathon.apps import next_start
@@ -128,18 +128,7 @@ class MarathonDaemon(Daemon):
         return (*installation, *start)
 
     def site_with_reverted(self) -> Site:
-        members = self.hosts.selected()
-        flags = [
-            RevertibleFlags(
-                self.site,
-                host,
-                steps.flag_source(self.site.on(host)),
-                left_to_others=self.site.marathon.allowed_flags,
-                daemon=self.service(host),
-            )
-            for host in members
-        ]
-        return with_reverted(self.site, members, "marathon", flags)
+        return with_reverted_flags(self, steps.flag_source, self.site.marathon.allowed_flags)
 
     def list_comparisons(self) -> Iterator[Comparison]:
         source, start_steps = steps.flag_source(self.site), partial(steps.start_steps, self.site)

@@ -200,11 +200,9 @@ def differences(desired: App, current: App) -> list[AppDifference]:
     old = _normalize_app(current, current)
     if new["networks"] == ["host"] and "container" in old and not port_mappings_of(new):
         old["container"]["portMappings"] = []  # they go with the network
-    differing = [
-        difference
-        for name in sorted(new.keys() | (old.keys() & _OMITTED.keys()))
-        for difference in _compare_values(name, old.get(name, _OMITTED.get(name)), new.get(name, _OMITTED.get(name)))
-    ]
+    names = sorted(new.keys() | (old.keys() & _OMITTED.keys()))
+    before, after = {**_OMITTED, **old}, {**_OMITTED, **new}
+    differing = [*_compare_values(name, before.get(name), after.get(name)) for name in names]
     keeps_tasks = all(difference.field == "instances" for difference in differing)
     listed = MarathonApp.of(current)
     has_instances = listed.instances and new.get("instances") != 0
@@ -363,9 +361,8 @@ def _refuse_removals(desired: App, reset: App) -> None:
         raise AppInvalid(
             f"{app_id(desired['id'])}: an update cannot remove {', '.join(stuck)}: Marathon keeps fields that are "
             "omitted",
-            "keep these fields in the definition; or delete the app, then create it: "
-            "that ends its tasks and destroys its "
-            "persistent volumes",
+            "keep these fields in the definition; or delete the app, then create it: that ends its tasks and destroys "
+            "its persistent volumes",
         )
 
 

@@ -50,7 +50,6 @@ def update_of(members: Sequence[App], name: str, update: App) -> App:
     superseded = {field for forms in _OLDER_FORMS.items() if not update.keys().isdisjoint(forms) for field in forms}
 
     def updated(app: App) -> App:
-        kept = {field: value for field, value in app.items() if field not in superseded}
-        return kept | update
+        return {field: value for field, value in app.items() if field not in superseded} | update
 
     return {"apps": [as_request(updated(member) if member["id"] == name else member) for member in members]}

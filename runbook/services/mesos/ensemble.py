@@ -212,9 +212,8 @@ class MasterEnsemble:
         if view.quorum is not None and view.quorum != self.quorum:
             if not is_one_step(view.quorum, self.quorum):
                 text = f"{host} runs with quorum {view.quorum}: Mesos cannot change it to {self.quorum} by a restart"
-                return replace(
-                    self._build_outcome(False, text, "plan section 2.2.3, which explains what to do"), final=True
-                )
+                hint = "plan section 2.2.3, which explains what to do"
+                return replace(self._build_outcome(False, text, hint), final=True)
             if view.quorum > self.quorum:  # a smaller quorum allows fewer masters
                 fits = self._check_master_count(host, self.quorum, "restarts")
                 if not fits.holds:
@@ -239,10 +238,10 @@ class MasterEnsemble:
         """Check that the leader can write without `host`, or that a change of the quorum leaves no other way."""
         # The leader uses the quorum with which it was started, even if the parameters have changed since.
         needed = self.answering[leader].quorum or self.quorum
+        outcome = self._check_other_voters(host, needed)
+        if outcome.holds:
+            return outcome
         remaining = self._count_other_voters(host)
-        text = f"{remaining} log replicas remain without {host}, quorum needs {needed}"
-        if remaining >= needed:
-            return self._build_outcome(True, text, _START_OTHERS)
 
         all_declared_vote = remaining == len(self.views) - 1 and not self.strangers
         if all_declared_vote and remaining >= self.quorum:
@@ -256,7 +255,7 @@ class MasterEnsemble:
         if lags_behind_leader and allows_no_more_masters and all_running_vote:
             # The leader has the new quorum already, and no master may start while this one has the old one.
             return self._build_outcome(True, f"the quorum increases: writes to the registry wait while {host} restarts")
-        return self._build_outcome(False, text, _START_OTHERS)
+        return outcome
 
     def can_stop(self, host: str) -> CheckOutcome:
         """Check that the master on `host` may be stopped for good: the others have the quorum with which they run."""
@@ -268,7 +267,10 @@ class MasterEnsemble:
         if elected is not None and elected.address not in (view.address for view in self.answering.values()):
             return self._build_outcome(False, f"the elected master at {elected.address} does not answer", _UNKNOWN)
         quorums = [view.quorum or self.quorum for name, view in self.answering.items() if name != host]
-        remaining, needed = self._count_other_voters(host), max(quorums, default=self.quorum)
+        return self._check_other_voters(host, max(quorums, default=self.quorum))
+
+    def _check_other_voters(self, host: str, needed: int) -> CheckOutcome:
+        remaining = self._count_other_voters(host)
         text = f"{remaining} log replicas remain without {host}, quorum needs {needed}"
         return self._build_outcome(remaining >= needed, text, _START_OTHERS)
 
@@ -325,9 +327,7 @@ class MasterEnsemble:
             return self._build_outcome(True, f"{host} is the only master")
         if self.leader is None:
             return self._refuse_unknown_state([host])
-        needed, remaining = self.answering[self.leader].quorum or self.quorum, self._count_other_voters(host)
-        text = f"{remaining} log replicas remain without {host}, quorum needs {needed}"
-        return self._build_outcome(remaining >= needed, text, _START_OTHERS)
+        return self._check_other_voters(host, self.answering[self.leader].quorum or self.quorum)
 
     def is_back(self, host: str) -> CheckOutcome:
         """2.2.6: check that the master on `host` answers, names a living leader, and has its log replica online.
@@ -337,9 +337,8 @@ class MasterEnsemble:
         """
         view = self.views[host]
         if isinstance(view, RunbookError):
-            return replace(self._build_outcome(False, view.message, view.hint), evaluated=_is_refusal(view)).blaming(
-                host
-            )
+            outcome = self._build_outcome(False, view.message, view.hint)
+            return replace(outcome, evaluated=_is_refusal(view)).blaming(host)
         count = f"{len(self.replicas)} of {len(self.views)} log replicas online"
         if self.addresses[host] not in self.replicas:
             hint = "read its log, and check that --ip is an address that the others reach"
@@ -347,9 +346,8 @@ class MasterEnsemble:
         if view.leader is None:
             return self._build_outcome(False, f"{host} knows no leader", "wait about 10 s; then check ZooKeeper")
         # a redirect names the leader by hostname, the state by ip
-        leader_address = next(
-            (record.address for record in self.election.masters if record.name == view.leader), view.leader
-        )
+        named = (record.address for record in self.election.masters if record.name == view.leader)
+        leader_address = next(named, view.leader)
         elected = [self.addresses[name] for name, other in self.answering.items() if other.elected]
         if leader_address in self.addresses.values() and leader_address not in elected:
             hint = "wait about 10 s, until the session of the former leader expires"

@@ -1,8 +1,9 @@
 """What the `Daemon` of the masters and that of the slaves have in common: one package, and one kind of flags."""
 
 from abc import abstractmethod
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from typing import ClassVar
 
 from runbook.cluster.daemon import Daemon
@@ -10,7 +11,7 @@ from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.restartable import Restartable
 from runbook.engine.results import ApplyResult
 from runbook.engine.step import FactStep
-from runbook.services.common.daemon.reverting import RevertibleFlags, with_reverted
+from runbook.services.common.daemon.reverting import with_reverted_flags
 from runbook.services.mesos import configuration
 from runbook.services.mesos.flags import flag_source
 from runbook.services.mesos.steps import install
@@ -24,11 +25,6 @@ class MesosDaemon(Daemon):
     """mesos-master or mesos-slave: that is its `program`."""
 
     program: ClassVar[str]
-
-    @property
-    @abstractmethod
-    def _allowed_flags(self) -> Collection[str]:
-        """The flags that the parameters leave to others."""
 
     @abstractmethod
     def start(self, upgrade: bool = False) -> ApplyResult:
@@ -50,18 +46,8 @@ class MesosDaemon(Daemon):
         return configuration.daemon(self.site.on(host), self.program, host)
 
     def site_with_reverted(self) -> Site:
-        members = self.hosts.selected()
-        flags = [
-            RevertibleFlags(
-                self.site,
-                host,
-                flag_source(self.program, self.site.on(host)),
-                left_to_others=self._allowed_flags,
-                daemon=self.service(host),
-            )
-            for host in members
-        ]
-        return with_reverted(self.site, members, self.role, flags)
+        allowed = configuration.parameters_of(self.site, self.program).allowed_flags
+        return with_reverted_flags(self, partial(flag_source, self.program), allowed)
 
     def guard_package(self, host: HostParameters, step: FactStep, name: str, version: str | None) -> FactStep:
         """Wrap `step` in the guards of the package of Mesos; it is refused if it differs from the parameters."""

@@ -194,12 +194,8 @@ def manifest_digest(raw: bytes, media_type: str, algorithm: str = "sha256") -> s
 def _signed_content(raw: bytes) -> bytes:
     """Return the signed part of a schema 1 manifest: its first `formatLength` bytes and `formatTail`."""
     with _malformed_as_value_error():
-        header = json.loads(_decode_base64url(json.loads(raw)["signatures"][0]["protected"]))
-        return raw[: header["formatLength"]] + _decode_base64url(header["formatTail"])
-
-
-def _decode_base64url(text: str) -> bytes:
-    return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
+        header = json.loads(base64.urlsafe_b64decode(json.loads(raw)["signatures"][0]["protected"], padded=False))
+        return raw[: header["formatLength"]] + base64.urlsafe_b64decode(header["formatTail"], padded=False)
 
 
 def _detect_media_type(content: _Json) -> str:

@@ -97,9 +97,8 @@ def _compare_with_files(image: TaggedImage, files: StoredFiles) -> TaggedImage:
     manifests = {image.digest or digest} | {entry.digest for index in image.manifests for entry in index.manifests}
     denied = manifests - {manifest.digest for manifest in image.manifests}
     if stored := sorted(denied & files.blobs.keys()):
-        return replace(
-            image, problem=f"the registry has the file of {stored[0]}, but does not serve it", unreadable=True
-        )
+        problem = f"the registry has the file of {stored[0]}, but does not serve it"
+        return replace(image, problem=problem, unreadable=True)
     return image
 
 

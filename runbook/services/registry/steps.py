@@ -188,23 +188,14 @@ class Htpasswd(EditedFile):
         content = present.data if present else b""
         current = "no such user" if self._find_hash(content) is None else "another password"
         differences = {} if self._has_password(content) else {self.user: (current, "password of the parameters")}
+        payload = ChangePayload(observed=sha256(content) if present else "absent", content=self._edited(content))
         if present is None:
-            return Change(
-                "create",
-                before_after(differences),
-                payload=ChangePayload(observed="absent", content=self._edited(content)),
-            )
+            return Change("create", before_after(differences), payload=payload)
         if present.mode != 0o600:
             differences["mode"] = (f"{present.mode:o}", "600")
         if present.owner != "root":
             differences["owner"] = (present.owner, "root")
-        if not differences:
-            return None
-        return Change(
-            "edit",
-            before_after(differences),
-            payload=ChangePayload(observed=sha256(content), content=self._edited(content)),
-        )
+        return Change("edit", before_after(differences), payload=payload) if differences else None
 
     def script(self, change: Change) -> str:
         return self._build_write_script(change, "0600", "root:root")
@@ -462,13 +453,8 @@ class DockerWithTrust(docker_steps.DockerUnit):
         if change.actions == ("restart",) and is_up and self._can_reload(pending):
             return replace(change, summary="reload", actions=("reload",), gate=None, further_gates=(), consequence="")
         if planned_consequence and step.gate:
-            change = replace(
-                change,
-                review=replace(
-                    change.review,
-                    foreseen_consequence=change.consequence.replace(step.consequence, planned_consequence),
-                ),
-            )
+            foreseen = change.consequence.replace(step.consequence, planned_consequence)
+            change = replace(change, review=replace(change.review, foreseen_consequence=foreseen))
         if DROPIN in pending:
             return docker.rewriting(DROPIN, change, self._is_own)
         return docker.guarded(change, self._is_own)

@@ -202,7 +202,8 @@ class Settings(EditedFile):
 
     def _check_groups(self, config: ZooCfg) -> None:
         """Raise StepFailed if the groups of zoo.cfg do not match the members: ZooKeeper would not start."""
-        grouped = {*value.split(":") for key, value in config.groups.items() if key.startswith("group")}
+        groups = (value for key, value in config.groups.items() if key.startswith("group"))
+        grouped = {member for value in groups for member in value.split(":")}
         voters = {key.removeprefix("server.") for key, value in self.members if not value.endswith(":observer")}
         if grouped and grouped != voters:
             raise StepFailed(

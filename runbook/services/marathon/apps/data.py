@@ -230,12 +230,8 @@ class AppTransition:
         """Yield task, host, data, and the place of the data afterwards for each task; one row if there is no task."""
         places = [(task.id, task.host) for task in self._tasks] or [("", self._old.tied_to)]
         for task, host in sorted(places):
-            yield (
-                task,
-                names.get(host, host),
-                self._data,
-                "; ".join([self._describe_destination(names), *self._other_writers]),
-            )
+            afterwards = "; ".join([self._describe_destination(names), *self._other_writers])
+            yield task, names.get(host, host), self._data, afterwards
 
     @property
     def _other_writers(self) -> list[str]:

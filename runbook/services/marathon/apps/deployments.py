@@ -691,11 +691,8 @@ def _with_counts(
     earlier tasks are old too, although a restart does not update `lastConfigChangeAt` (GroupVersioningUtil.scala).
     """
     since = app.changed_at or app.version
-    if deployment is not None and any(
-        action.get("app") == app.id and action["action"] == "RestartApplication"
-        for step in deployment["steps"]
-        for action in step
-    ):
+    actions = [*step for step in deployment["steps"]] if deployment else []
+    if deployment and any(item.get("app") == app.id and item["action"] == "RestartApplication" for item in actions):
         since = max(since, deployment["version"], key=_time)
     if change.restarts and change.version:  # its deployment may not be listed yet
         since = max(since, change.version, key=_time)

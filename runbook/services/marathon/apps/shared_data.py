@@ -137,9 +137,8 @@ class DataWriters:
         if is_declared and self._mysql_volume and _do_volumes_overlap(volume, self._mysql_volume):
             host = next((host for host in slaves if host.name == mysql.host), slaves[0])
             hostname = registered_hostname(self._site, host.name)
-            yield _Writer(
-                self._mysql, self._mysql_volume, _pin_to_host(hostname or host.address), is_slave_named=bool(hostname)
-            )
+            pinned = _pin_to_host(hostname or host.address)
+            yield _Writer(self._mysql, self._mysql_volume, pinned, is_slave_named=bool(hostname))
 
 
 def _list_writers(listing: AppListing) -> Iterator[_Writer]:

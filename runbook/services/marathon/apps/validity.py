@@ -135,16 +135,10 @@ def _check_container(app: App) -> Iterator[str]:
     if docker.get("network") == "USER":
         yield "container.docker.network: must be HOST, BRIDGE or NONE"
     for number, volume in enumerate(volumes_of(app)):
-        needed = [
-            "containerPath",
-            "mode",
-            *([] if volume.get("persistent") or volume.get("external") else ["hostPath"]),
-        ]
+        needed = ["containerPath", "mode"]
+        if not (volume.get("persistent") or volume.get("external")):
+            needed.append("hostPath")
         yield from (f"container.volumes[{number}].{name}: is required" for name in needed if not volume.get(name))
-
-
-def _get_port_mappings(app: App) -> list[App]:
-    return docker_of(app).get("portMappings") or []
 
 
 def _get_bridged_mappings(app: App) -> list[App] | None:
@@ -168,7 +162,11 @@ def _check_ports(app: App) -> Iterator[str]:
         yield f"container.docker.portMappings: the service port {port} is given twice"
     for field, ports, protocols in (
         ("portDefinitions", definitions, ("tcp", "udp")),
-        ("container.docker.portMappings", _get_port_mappings(app), ("tcp", "udp", "tcp,udp", "udp,tcp")),
+        (
+            "container.docker.portMappings",
+            docker_of(app).get("portMappings") or [],
+            ("tcp", "udp", "tcp,udp", "udp,tcp"),
+        ),
     ):
         for name in _find_duplicates(port.get("name") for port in ports):
             yield f"{field}: the name {name} is given twice"

@@ -1,6 +1,6 @@
 """The masters as a `Daemon`: start and restart them one at a time, the leader last."""
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -40,10 +40,6 @@ class MasterDaemon(MesosDaemon):
     role = "mesos_master"
     program = MASTER
     build_own_flags = staticmethod(desired_master)
-
-    @property
-    def _allowed_flags(self) -> Collection[str]:
-        return self.site.mesos.master.allowed_flags
 
     def write_flags(self, section: str, name: str) -> ApplyResult:
         """Plan or write the flags of a section on each master. No master is restarted."""

@@ -5,7 +5,7 @@ A *forecast* predicts, from a reading of a slave's host, what its restart will d
 module.
 """
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -75,10 +75,6 @@ class SlaveDaemon(MesosDaemon):
         self.destructive = False
         self.restarted: dict[str, tuple[Forecast, set[str]]] = {}
         self._reported_losses: set[str] = set()  # the names of their hosts
-
-    @property
-    def _allowed_flags(self) -> Collection[str]:
-        return self.site.mesos.slave.allowed_flags
 
     def begin(self) -> None:
         """Make the forecasts of all hosts."""
