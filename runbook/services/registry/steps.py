@@ -188,14 +188,14 @@ class Htpasswd(EditedFile):
         content = present.data if present else b""
         current = "no such user" if self._find_hash(content) is None else "another password"
         differences = {} if self._has_password(content) else {self.user: (current, "password of the parameters")}
-        payload = ChangePayload(observed=sha256(content) if present else "absent", content=self._edited(content))
-        if present is None:
-            return Change("create", before_after(differences), payload=payload)
-        if present.mode != 0o600:
+        if present and present.mode != 0o600:
             differences["mode"] = (f"{present.mode:o}", "600")
-        if present.owner != "root":
+        if present and present.owner != "root":
             differences["owner"] = (present.owner, "root")
-        return Change("edit", before_after(differences), payload=payload) if differences else None
+        if not differences:
+            return None
+        payload = ChangePayload(observed=sha256(content) if present else "absent", content=self._edited(content))
+        return Change("edit" if present else "create", before_after(differences), payload=payload)
 
     def script(self, change: Change) -> str:
         return self._build_write_script(change, "0600", "root:root")

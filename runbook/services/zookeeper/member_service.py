@@ -198,9 +198,8 @@ class ManagedMember(MemberService):
         reported = self.running_settings.differences if self.running_settings else {}
         refuse_moved_data(files.member, self.zoo_cfg, reported)
         change = add_cost_gates(change, settings_to_activate(files.member))
-        return self._compare_with_next_start(files, pending).guarded(
-            change, [str(file) for file in changed if file.waits]
-        )
+        waiting = [str(file) for file in changed if file.waits]
+        return self._compare_with_next_start(files, pending).guarded(change, waiting)
 
     def _compare_with_next_start(self, files: MemberFiles, pending: frozenset[str]) -> MemberRestart:
         """Return the comparison of the process with its next start. Raises StepFailed if that would lose a setting."""

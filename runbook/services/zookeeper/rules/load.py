@@ -20,11 +20,9 @@ from runbook.views.headroom import Gauge
 _DEFAULT_CONNECTIONS = "60"
 
 
-def _define_risk(name: str, cause: str, hint: str, on_host: str = "") -> KnownCause:
+def _define_risk(name: str, cause: str, hint: str) -> KnownCause:
     source = "ZooKeeper's Administrator's Guide of 3.4.6"
-    return KnownCause(
-        f"zookeeper.{name}", cause, hint=hint, on_host=on_host, source=source, kind=Kind.RISK, severity=Severity.WARNING
-    )
+    return KnownCause(f"zookeeper.{name}", cause, hint=hint, source=source, kind=Kind.RISK, severity=Severity.WARNING)
 
 
 MANY_CONNECTIONS = _define_risk(

@@ -25,7 +25,7 @@ def state(*names: str, variables: tuple[str, ...] = ()) -> str:
     """A host with these files in the directories of both daemons; variables are written as `NAME FILE`."""
     host = ModelHost(given={HelpText: USAGE})
     for name in names:
-        host.write(f"{MESOS.directory}/{name}", "x\n").write(f"{MARATHON.directory}/{name}", "x\n")
+        host.write(f"{MESOS.source.directory}/{name}", "x\n").write(f"{MARATHON.source.directory}/{name}", "x\n")
     for name, path in map(str.split, variables):
         host.write(path, f"{host.files[path].text if path in host.files else ''}{name}=1\n")
     return host.facts()
