@@ -421,7 +421,6 @@ def _explain_missing_overlay(site: Site, report: HostReport) -> str:
 def _find_docker_conflict(
     package: str, version: str | None, installed: Sequence[str], report: HostReport
 ) -> Finding | None:
-    """Return a finding if installed software prevents the installation of Docker's package, otherwise None."""
     others = [name for name in installed if name not in DOCKER_POLICIES]
     policies = [name for name in installed if name in DOCKER_POLICIES]
     if package in others:

@@ -37,7 +37,6 @@ def instance_state(view: InstanceView) -> str:
 
 
 def slave_state(slave: SlaveRecord) -> str:
-    """Return the state of a slave that the leading master lists."""
     if slave.deactivated:
         return "deactivated"
     return "active" if slave.active else "inactive"

@@ -99,7 +99,6 @@ def _explain_error(detail: ErrorDetails, location: Location, model: type[BaseMod
 
 
 def _list_known_keys(location: Location, model: type[BaseModel]) -> list[str]:
-    """Return the names of the fields that the section at a location may have."""
     kind: Any = model
     for part in location:
         item = {tuple: 0, list: 0, dict: 1}.get(get_origin(kind))

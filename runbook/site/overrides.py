@@ -147,7 +147,6 @@ def marathon_packaging(version: str) -> int:
 
 
 def _suggest_for_override(name: str) -> str:
-    """Return the hint for a name under `overrides` that a host cannot override."""
     if below := [known for known in OVERRIDABLE if known.startswith(f"{name}.")]:
         return f"write the whole name with dots, such as `{below[-1]}: …`"
     if name.removeprefix("mesos.") in _IN_HOST:

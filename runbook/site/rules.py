@@ -97,7 +97,6 @@ def _refuse_ambiguous_memory(site: SiteParameters, file: ParameterFile) -> Itera
 
 @rule("mesos.https", "mesos.ca", "marathon.https_port", "marathon.disable_http", "marathon.ca")
 def _require_https_for_its_settings(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    """Yield a violation for each `ca` or `disable_http` that is set although its service has no HTTPS."""
     if site.mesos.ca and not site.mesos.https:
         yield "mesos.ca", "has no effect without HTTPS", "set mesos.https to true, or remove it"
     for field in ("marathon.ca", "marathon.disable_http"):
@@ -436,7 +435,6 @@ def _locate_offered_ports(site: OverridableSite, file: ParameterFile) -> dict[Lo
 
 @rule("registry.security", "registry.tls", "registry.user")
 def registry_security(site: SiteParameters, file: ParameterFile) -> Iterator[Violation]:
-    """Yield a violation for TLS without `registry.tls`, and for a user on a registry without TLS."""
     if site.registry.security == "tls" and site.registry.tls is None:
         hint = "add registry.tls with `certificate`, `key` and `ca`"
         yield "registry.security", "tls requires a certificate", hint

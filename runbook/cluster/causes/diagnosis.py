@@ -318,7 +318,6 @@ def _drop_refused_apply(cluster: ExaminedCluster, finding: Finding) -> Finding:
 
 
 def _is_applicable(rule: Rule, place: str | None, roles: Collection[Role]) -> bool:
-    """Return whether a rule runs for this host, or for the cluster (None), given the roles there."""
     return rule.is_for_each_host == (place is not None) and ROLE[rule.area] in (None, *roles)
 
 

@@ -158,7 +158,6 @@ def image_rows(
 
 
 def _deduplicate_images(images: tuple[ListedImage, ...]) -> list[ListedImage]:
-    """Return each tag of each image once, sorted."""
     # Docker before 1.13 prints a second line, without the tag, for an image with a digest.
     tagged = {row.id for row in images if not row.tag.endswith(":<none>")}
     rows: dict[tuple[str, str], ListedImage] = {}

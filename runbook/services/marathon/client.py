@@ -235,7 +235,6 @@ class Marathon(HttpClient):
         return {**app, "tasks": tasks}
 
     def find(self, name: str) -> App | None:
-        """Return one app, or None if it does not exist."""
         try:
             return self.app(name)
         except NotFound:

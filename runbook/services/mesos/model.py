@@ -260,7 +260,6 @@ class ClusterState(msgspec.Struct, frozen=True, dict=True):
         return sorted(ended, key=lambda task: task.ended or 0.0, reverse=True)
 
     def framework(self, framework_id: str | None) -> FrameworkRecord | None:
-        """Return the registered framework with this id, or None."""
         return next((framework for framework in self.frameworks if framework.id == framework_id), None)
 
 

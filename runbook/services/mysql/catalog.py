@@ -152,7 +152,6 @@ class ReferringKey(NamedTuple):
 
 
 def referring_keys(console: SqlConsole) -> defaultdict[SqlItem, list[ReferringKey]]:
-    """Return the foreign keys that refer to each table."""
     rows = console.rows(
         "SELECT referenced_table_schema, referenced_table_name, table_schema, table_name, constraint_name, column_name,"
         " referenced_column_name FROM information_schema.key_column_usage"

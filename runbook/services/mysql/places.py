@@ -54,7 +54,6 @@ class DataPlaces:
         )
 
     def other_than(self, place: DataPlace) -> list[DataPlace]:
-        """Return the initialised directories except `place`."""
         return [other for other in self.initialised if other != place]
 
 

@@ -429,7 +429,6 @@ class Prerequisites:
 
     @property
     def _deployed(self) -> App | None:
-        """MySQL's app as deployed in Marathon, or None."""
         return next((app for app in self.apps or () if app["id"] == app_id(self.site.mysql.app)), None)
 
     # these raise _Unanswered if the service did not answer

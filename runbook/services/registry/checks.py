@@ -250,7 +250,6 @@ def on_disk(hosts: Hosts, manifest: Manifest, tag: str) -> CheckOutcome:
 
 
 def _format_disk_row(hosts: Hosts, disk: CheckOutcome) -> tuple[str, str, str]:
-    """Return the table row (step, host, result) for the outcome of `on_disk`."""
     if disk.holds:
         mark = "✓"
     elif disk.evaluated:
@@ -615,5 +614,4 @@ def _parse_commands(output: Output) -> list[DockerCommand]:
 
 
 def _explain_missing_output(output: Output) -> str:
-    """Return why a host printed no result."""
     return output.failure("the script printed nothing")

@@ -130,7 +130,6 @@ class Garbage:
 
     @property
     def frame(self) -> pd.DataFrame:
-        """A row per blob."""
         return self.table.frame
 
     def __str__(self) -> str:

@@ -227,7 +227,6 @@ class UpgradeOrder:
             yield from _find_hosts_to_upgrade_first(inventory, self.role, target)
 
     def _find_unknown_versions(self, inventory: Inventory) -> Iterator[tuple[str, Refusal]]:
-        """Yield a refusal for each host whose version cannot be determined."""
         for name, reason in inventory.silent.items():
             hint = "start the host; if it is lost for good, remove it first (change_members)"
             yield name, Refusal(f"its versions cannot be read: {reason}", hint, keeps_hint=True)

@@ -178,7 +178,6 @@ def _predict_version(site: Site, component: Component, survey: VersionSurvey) ->
 def _find_refusals(
     site: Site, host: HostParameters, survey: VersionSurvey, own: Inventory
 ) -> Iterator[tuple[Component, Refusal]]:
-    """Yield each component whose version is refused on a host, with the reason."""
     versions = own.hosts[host.name]
     for component in _list_packaged_components(host):
         for refusal in _find_package_refusals(site, host, survey, own, component):

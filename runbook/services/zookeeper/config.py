@@ -72,7 +72,6 @@ def pid_file(site: Site) -> str:
 
 
 def myid_path(site: Site) -> str:
-    """Return the path of the file with the id of a member."""
     return f"{site.zookeeper.data_dir}/myid"
 
 

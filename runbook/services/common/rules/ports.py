@@ -76,7 +76,6 @@ def ports(daemon: HostDaemon) -> Iterator[Finding]:
 
 
 def _find_port_holders(daemon: HostDaemon, port: int) -> Iterator[Finding]:
-    """Yield a finding for each other process that listens at `port`."""
     for listener in listeners(daemon.host, [port]):
         if listener.pid is None:  # without root, the daemon's own sockets have no owner either
             continue

@@ -568,7 +568,6 @@ class Progress:
     problem: str = ""
 
     def __str__(self) -> str:
-        """Return the deployment's step and the counts of tasks in one line."""
         place = f"step {self.step}/{self.steps} {self.action}" if self.steps else "no deployment"
         place = "done" if self.done else place
         if self.instances is None:

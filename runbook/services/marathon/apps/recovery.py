@@ -172,7 +172,6 @@ class CrashDrill:
         return CheckOutcome(holds, "; ".join(parts), self._tabulate_tasks(before, after), None if holds else hint)
 
     def _tabulate_tasks(self, before: dict[str, MarathonTask], after: dict[str, MarathonTask]) -> pd.DataFrame:
-        """Return a table of each task's state before and after the kill."""
         rows = []
         for name, task in (before | after).items():
             earlier = before[name].state if name in before else ""

@@ -272,7 +272,6 @@ def rollback_commands(cluster: ExaminedCluster) -> dict[str, str]:
 
 
 def _merge_by_cause(findings: Iterable[Finding]) -> Iterator[Finding]:
-    """Yield one finding for each cause, which involves the hosts of all its tasks."""
     by_cause: dict[str, list[Finding]] = {}
     for finding in findings:
         by_cause.setdefault(finding.id, []).append(finding)

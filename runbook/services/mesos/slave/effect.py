@@ -130,7 +130,6 @@ class Forecast:
         return self._describe_restart()
 
     def _describe_restart(self) -> str:
-        """Return the outcome for a slave that restarts under its current id."""
         interruption = self.interruption(self.destructive)
         if self.start and self.start.gates:
             consequences = "; ".join(filter(None, [self.start.consequence, interruption]))

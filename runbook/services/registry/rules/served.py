@@ -178,7 +178,6 @@ class ServedPort:
         return served, ContainerReport.read(self.host, served.name, host), container
 
     def _explain_stopped(self, host: HostFacts, report: ContainerReport, container: ContainerDetails | None) -> Finding:
-        """Return the finding that explains why the container is missing, paused or stopped."""
         state = report.inspected.get("State", {})
         status = f"{self.name}: {report.status}"
         if state.get("Paused"):
@@ -206,7 +205,6 @@ class ServedPort:
     def _explain_running(
         self, host: HostFacts, report: ContainerReport, container: ContainerDetails, error: ServiceError
     ) -> Finding:
-        """Return the finding that explains why a request to the running container failed with `error`."""
         if pids := suspended(host, container):
             return self.finding(
                 SUSPENDED, f"process {pids[0]} of {self.name} is in state T", pid=pids, program=self.name
