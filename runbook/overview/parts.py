@@ -197,7 +197,7 @@ def masters_status(views: Mapping[str, MasterView | RunbookError], quorum: int) 
     """Judge the masters by their own reports."""
     states = {name: master_state(view) for name, view in views.items()}
     answering = sum(isinstance(view, MasterView) for view in views.values())
-    leaders = [name for name, view in views.items() if _is_leader(view)]
+    leaders = [name for name, state in states.items() if state == "leader"]
     count = f"{answering} of {plural(len(views), 'master')}, quorum {quorum}"
     status = _build_leader_row("masters", leaders, count, states, ("leader", "standby"), works=answering >= quorum)
     errors = {name: view.message for name, view in views.items() if isinstance(view, RunbookError)}
@@ -244,10 +244,6 @@ def apps_status(apps: Sequence[Mapping[str, Any]], declared: Iterable[str] = ())
     summary = f"{plural(len(apps), 'app')}, {running} of {plural(wanted, 'task')}"
     works = {"down", "missing"}.isdisjoint(states.values())
     return _build_row("apps", summary, states, ("running", "suspended"), works=works)
-
-
-def _is_leader(view: MasterView | RunbookError) -> bool:
-    return master_state(view) == "leader"
 
 
 def _build_leader_row(

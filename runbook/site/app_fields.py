@@ -291,8 +291,6 @@ class _Checker:
 
 # environments
 
-is_secret = is_certain_secret
-
 
 def environment_violations(app: Mapping[str, Any], location: Location) -> Iterator[tuple[Location, str, str]]:
     """Yield place, message and hint for each problem of `env` and `secrets` in the app at a location."""
@@ -325,7 +323,7 @@ def environment_violations(app: Mapping[str, Any], location: Location) -> Iterat
         elif not isinstance(value, str):
             hint = 'write "text" or {secret: "env:NAME"}'
             yield place, type_mismatch("a string or a reference to a secret", value), hint
-        elif is_secret(variable, value):
+        elif is_certain_secret(variable, value):
             hint = (
                 'write {secret: "env:NAME"} (or file:PATH, keyring:SERVICE/USER), and change the secret: it has been '
                 "readable in this file"

@@ -15,7 +15,6 @@ Sources: 'Deploying a registry server' and 'Configuring a registry' of Docker's 
 import ipaddress
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import datetime
 from pathlib import PurePosixPath
 
 import bcrypt
@@ -259,8 +258,7 @@ class RestartIfFilesNewer(Restartable):
         container = named_container(host, self.container)
         if container is None:
             return None  # does not exist yet, and will read the files when it starts
-        started = datetime.fromisoformat(container.inspected["State"]["StartedAt"]).timestamp()
-        changed = newer(self.container, host, started, pending, self.paths)
+        changed = newer(self.container, host, container.started, pending, self.paths)
         if not changed:
             return None
         kept = self.data and f"; the data in {self.data} is kept"

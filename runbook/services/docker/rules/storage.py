@@ -7,7 +7,6 @@ daemon/graphdriver/devmapper/deviceset.go.
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from datetime import datetime
 
 from runbook._util.wording import plural
 from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule, logged
@@ -98,7 +97,7 @@ def starts(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     clock = host.need(Clock())
     since = max(clock.now - RECENT, clock.booted + host.need(Unit(UNIT)).active_since)
     for newest in host.existing(InspectedContainer(row.id) for row in (host.value(RunningContainers()) or ())[:1]):
-        since = max(since, datetime.fromisoformat(newest.inspected["State"]["StartedAt"]).timestamp())
+        since = max(since, newest.started)
     log = host.need(JournalLines(("--since", f"@{since:.0f}", "-u", UNIT), 500))
     for cause, line in logged(log.lines, OF_STARTS):
         yield cause.finding(host.name, line)

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Iterator
-from datetime import datetime
 
 from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule
 from runbook.cluster.cluster import question
@@ -69,7 +68,7 @@ def orphans(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
         task = known.get(task_id)
         if task and (task.is_live or cluster.time - (task.ended or 0.0) < SETTLED):
             continue
-        if _parse_start_time(container) >= cluster.time:
+        if container.started >= cluster.time:
             continue
         is_of_this_slave = any(f"/slaves/{slave}/" in path for slave in slaves for path in container.mounts.values())
         if task is None and is_of_this_slave and TASK_ID not in container.environment:
@@ -146,7 +145,3 @@ def _list_task_containers(host: HostFacts) -> list[tuple[str, ContainerDetails]]
 def _find_task_id(container: ContainerDetails) -> str:
     executors = re.findall(r"/executors/([^/]+)/runs/", " ".join(container.mounts.values()))
     return container.environment.get(TASK_ID) or next(iter(executors), "")
-
-
-def _parse_start_time(container: ContainerDetails) -> float:
-    return datetime.fromisoformat(container.inspected["State"]["StartedAt"]).timestamp()
