@@ -143,9 +143,8 @@ def test_a_drained_slave_that_was_away_is_reactivated(later: Marathons, site: Si
     eventually(lambda: machine().slave is None, "the leader no longer lists the slave", 90)
     slave.signal(signal.SIGCONT)
     eventually(lambda: machine().slave, "the slave is back", 90)
-    outcome = Registrations.of({"node1": slave.url.removeprefix("http://")}, masters.leader().state()).registered(
-        ["node1"]
-    )
+    state = masters.leader().state()
+    outcome = Registrations.of({"node1": slave.url.removeprefix("http://")}, state).registered(["node1"])
     assert (outcome.holds, outcome.text) == (False, "node1: deactivated, so it receives no tasks")
 
     assert set_mode("up") == "REACTIVATE_AGENT"

@@ -214,7 +214,7 @@ def steps_of(site: Site) -> Iterator[FactStep]:
     yield SlavePackaging(site.mesos)
     yield OwnUnit(flag_source(mesos_steps.SLAVE))
     yield RefusedSettings("mesos-slave", "unknown", "")
-    yield master_steps.master_service(site, "restart-master", "a master is away")
+    yield master_steps.master_service(site)
     for program in (mesos_steps.MASTER, mesos_steps.SLAVE):
         yield from mesos_steps.drift(site, uninstalled(site, program))
     yield from mesos_steps.stopped(Service, mesos_steps.MASTER, "it is gone")

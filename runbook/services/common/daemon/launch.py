@@ -255,9 +255,9 @@ class LaunchQuery:
         self, host: HostFacts, service: unit_file.Settings, shell: Shell, running: ProcessDetails | None
     ) -> NextStart | None:
         """Return what the unit would start; None without ExecStart. Loads the unit's variables into `shell`."""
+        shell.export(host.need(ManagerEnvironment()), MANAGER)  # first: without systemd's answer, nothing is known
         if not service.get("ExecStart"):
             return None
-        shell.export(host.need(ManagerEnvironment()), MANAGER)
         for line, place in service.get("Environment", ()):
             shell.export(unit_file.assignments(_split_unit_line(host, line)), place)
         for line, _ in service.get("EnvironmentFile", ()):

@@ -234,6 +234,7 @@ class Endpoint(HttpClient):
         self,
         path: str,
         *,
+        params: Query | None = None,
         headers: Mapping[str, str] | None = None,
         pause: float | None = None,
         elsewhere: bool = False,
@@ -244,7 +245,8 @@ class Endpoint(HttpClient):
         closes the connection. Redirects and errors as in `request`.
         """
         deadline = time.monotonic() + self.timeouts.whole  # for redirects and errors
-        with self._follow_redirects("GET", path, deadline, pause, headers=headers, elsewhere=elsewhere) as response:
+        options: dict[str, Any] = {"params": params, "headers": headers, "elsewhere": elsewhere}
+        with self._follow_redirects("GET", path, deadline, pause, **options) as response:
             yield self._stream_lines(response, pause or self.timeouts.read)
 
     @contextmanager

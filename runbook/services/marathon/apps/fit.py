@@ -1,9 +1,9 @@
 """Read the slaves of a site as a `ClusterCapacity`, and find the hostname of a host's slave."""
 
-from runbook.cluster.cluster import Cluster, question
+from runbook.cluster.cluster import Cluster
 from runbook.errors import ServiceError
 from runbook.services.marathon.apps.capacity import ClusterCapacity
-from runbook.services.marathon.questions import answering_client
+from runbook.services.marathon.apps.questions import capacity
 from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.questions import leader_state
 from runbook.site import Site
@@ -30,11 +30,3 @@ def registered_hostname(site: Site, host: str) -> str:
     names = host_names(site, state)
     slaves = sorted(state.slaves, key=lambda slave: not slave.active)  # an earlier registration may be listed
     return next((slave.hostname for slave in slaves if names.get(slave.hostname) == host), "")
-
-
-@question
-def capacity(cluster: Cluster) -> ClusterCapacity:
-    """Return the slaves as Marathon sees them. Raises ServiceError."""
-    slaves = ClusterCapacity(leader_state(cluster).slaves)
-    with answering_client(cluster) as marathon:
-        return slaves.seen_by(marathon)

@@ -19,7 +19,7 @@ from runbook.services.common.rules.docker_restart import with_restart
 from runbook.services.marathon import task_failures
 from runbook.services.marathon.apps import diagnose, waiting
 from runbook.services.marathon.apps.completeness import app_state, is_rolled_out, task_counts
-from runbook.services.marathon.apps.fit import capacity
+from runbook.services.marathon.apps.questions import capacity
 from runbook.services.marathon.apps.rollback import rollback_command
 from runbook.services.marathon.model import MarathonApp, seconds
 from runbook.services.marathon.normal_form import app_id

@@ -270,7 +270,8 @@ def test_a_restart_that_activates_a_foreign_flag_needs_a_gate() -> None:
     flag = "--max_slave_ping_timeouts=10 (/etc/mesos-master/max_slave_ping_timeouts)"
     assert change.consequence == f"the restart activates 1 foreign flag: {flag}"
     assert f"+foreign {flag}\n" in change.diff
-    change = changed(master_service(site(), "change-quorum", "quorum 2 -> 3").plan_on(daemon.host.facts(), frozenset()))
+    gated = replace(master_service(site()), gate="change-quorum", consequence="quorum 2 -> 3")
+    change = changed(gated.plan_on(daemon.host.facts(), frozenset()))
     assert change.gate == "change-quorum"
     assert change.consequence.startswith("quorum 2 -> 3; the restart activates 1 foreign flag")
 

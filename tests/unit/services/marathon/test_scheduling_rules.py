@@ -27,7 +27,7 @@ from runbook.services.common.machines import MachineReport
 from runbook.services.common.rules import starting
 from runbook.services.common.rules.daemon import HostDaemon
 from runbook.services.marathon import questions as marathon
-from runbook.services.marathon.apps import fit
+from runbook.services.marathon.apps import questions as app_questions
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.drill_kills import KILLS, RESTARTED
 from runbook.services.marathon.apps.stranded import STRANDED
@@ -92,7 +92,7 @@ def model(
         marathon.launch_queue: [],
         marathon.running_deployments: [],
         app_rules.rollback_commands: {},
-        fit.capacity: leader if isinstance(leader, Exception) else ClusterCapacity(leader.slaves),
+        app_questions.capacity: leader if isinstance(leader, Exception) else ClusterCapacity(leader.slaves),
     }
     derived = (slaves.registrations, containers.tasks_by_host)
     cluster = ModelCluster(
