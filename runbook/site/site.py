@@ -15,7 +15,7 @@ import json
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from pydantic import PrivateAttr, TypeAdapter, ValidationError, ValidationInfo, create_model, model_validator
 
@@ -39,8 +39,11 @@ from runbook.site.schema import (
 )
 from runbook.site.source import Location, ParameterFile, read_text
 from runbook.site.yaml_source import parse
-lazy from runbook.site.software import Software, missing_packages, with_software
+lazy from runbook.site.software import missing_packages, with_software
 lazy from runbook.site.ssh_resolution import routes  # both only for a site that has the parameter
+
+if TYPE_CHECKING:  # pydantic evaluates annotations, which would resolve a lazy import
+    from runbook.site.software import Software
 
 _SECRETS: Mapping[str | int, tuple[frozenset[str], tuple[Role, ...]]] = {
     "apps": (frozenset({"4", "5"}), ("marathon",)),

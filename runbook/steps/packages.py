@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import ClassVar
+from typing import TYPE_CHECKING, ClassVar
 
 from runbook.engine.change import Change, ChangePayload
 from runbook.engine.diff import Differences, before_after
@@ -24,7 +24,9 @@ from runbook.steps.daemons import roles_of_package
 from runbook.steps.installing import installed_as, instead_of_installing
 from runbook.steps.saved import install_script, to_install, with_files
 lazy from runbook.site import Role, Site
-lazy from runbook.site.software import SavedPackage, Software
+
+if TYPE_CHECKING:  # `dataclass` evaluates annotations, which would resolve a lazy import
+    from runbook.site.software import SavedPackage, Software
 
 _NONE = "not installed"
 

@@ -9,6 +9,7 @@ import os
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
+from typing import TYPE_CHECKING
 
 from runbook._util.wording import first
 from runbook.engine.change import Change
@@ -24,7 +25,9 @@ from runbook.site import ROLES, HostParameters, Site
 from runbook.steps.installing import require_rpm
 from runbook.steps.requirements import require_fit
 from runbook.steps.rpm_header import CONFIG, GHOST, Tag, header_of
-lazy from runbook.site.software import SavedPackage, Software
+
+if TYPE_CHECKING:  # `dataclass` evaluates annotations, which would resolve a lazy import
+    from runbook.site.software import SavedPackage, Software
 
 
 def to_install(packages: Sequence[SavedPackage], host: HostFacts, version: str = "") -> list[SavedPackage]:

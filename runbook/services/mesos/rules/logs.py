@@ -79,3 +79,4 @@ SLAVE_LOG = naming_flag_files(
     SlaveOnHost,
     lambda site: flag_source(SLAVE, site),
 )
+RULES = (MASTER_LOG, SLAVE_LOG)
