@@ -211,7 +211,7 @@ def _drop_free_text(value: Any) -> Any:
         return value
     kept = {name: _drop_free_text(inner) for name, inner in value.items() if name not in _FREE_TEXT}
     if "uri" in kept:
-        origin = re.match(r"(\w+://)(?:[^/]*@)?([^/?#]*)", kept["uri"])
+        origin = re.match(r"(\w+://)(?:[^/]*@)?([^/?#]*)", mask(kept["uri"]))  # a password may have a `/`
         kept["uri"] = f"{origin[1]}{origin[2]}/…" if origin else "…"
     return kept
 

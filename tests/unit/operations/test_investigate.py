@@ -304,6 +304,14 @@ def test_the_definition_has_no_free_text(cluster: IncidentCluster) -> None:
     }
 
 
+@pytest.mark.parametrize("password", ["otter/2", "otter?2/x", "ot@ter/2"])
+def test_the_definition_has_no_part_of_an_unescaped_password(cluster: IncidentCluster, password: str) -> None:
+    app = {**cluster.app, "fetch": [{"uri": f"http://ann:{password}@files:81/app.tgz"}]}
+    cluster.answers["marathon"]["/v2/apps/hello"] = {"app": app}
+    fields = dict(Investigate.open("site.yml", app="hello").show_definition().frame.to_numpy())
+    assert fields["fetch"] == '[{"uri": "http://files:81/…"}]'
+
+
 def test_the_notebook_shows_an_app_that_never_had_a_task(cluster: IncidentCluster) -> None:
     incident = Investigate.open("site.yml", mode="apply", app="/idle")
     sections = (incident.show_tasks, incident.show_failures, incident.show_logs, incident.show_usage)
