@@ -119,11 +119,17 @@ def names(directory: Path) -> list[str]:
     Symbolic links are not followed. Raises RecordError if a directory cannot be read.
     """
 
-    def is_leaf(path: Path) -> bool:
-        return path.is_symlink() or not path.is_dir() or not any(path.iterdir())
+    def raise_unless_missing(error: OSError) -> None:
+        if not isinstance(error, FileNotFoundError | NotADirectoryError):
+            raise error
 
+    paths: list[Path] = []
     with _translate_read_errors(directory):
-        return sorted(path.relative_to(directory).as_posix() for path in directory.rglob("*") if is_leaf(path))
+        for parent, directories, others in directory.walk(on_error=raise_unless_missing):
+            paths += [parent / name for name in others]
+            if not (directories or others) and parent != directory:
+                paths.append(parent)
+    return sorted(path.relative_to(directory).as_posix() for path in paths)
 
 
 def sync_file(file: IO[bytes]) -> None:

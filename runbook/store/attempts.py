@@ -13,6 +13,7 @@ from runbook.errors import BackupError, RecordError
 from runbook.records import files
 from runbook.store.blobs import writing
 from runbook.store.directory import StoreDirectory
+from runbook.store.layout import list_paths
 
 FORMAT = 2
 """Format 1 has neither `format` nor `items`."""
@@ -75,7 +76,7 @@ class RestoreAttempt(msgspec.Struct, frozen=True):
 def unfinished_restores(store: StoreDirectory) -> list[RestoreAttempt]:
     """Return the unfinished restores of all sites, oldest first. Raises BackupError if a file cannot be read."""
     attempts = []
-    for path in store.list_paths("restores", "[0-9]*Z-*.json"):
+    for path in list_paths(store.root / "restores", "[0-9]*Z-*.json"):
         try:
             attempt = from_json(files.read(path), RestoreAttempt)
         except (OSError, RecordError, msgspec.MsgspecError) as error:

@@ -23,7 +23,7 @@ from runbook.events import reported
 from runbook.records.files import stage_file, sync_directory, sync_file
 from runbook.store.compression import SAMPLE, compressed, decompress_piece, decompressed, is_worthwhile
 from runbook.store.encryption import Identities, Recipients
-from runbook.store.layout import is_stray
+from runbook.store.layout import is_stray, list_paths
 from runbook.store.manifest import Compression, Digest, Entry
 
 CHUNK = 1 << 20
@@ -176,8 +176,8 @@ class Blobs:
             self._move_into_place(file, path, durable=durable)
 
     def sync(self) -> None:
-        """Make the names of the files durable, as their contents are. Raises OSError."""
-        for directory in self.root.glob("files/[0-9a-f][0-9a-f]"):
+        """Make the names of the files durable, as their contents are. Raises OSError and BackupError."""
+        for directory in list_paths(self.root / "files", "[0-9a-f][0-9a-f]"):
             sync_directory(directory)
         sync_directory(self.root / "files")
 

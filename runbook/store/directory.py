@@ -9,7 +9,7 @@ from runbook.errors import BackupError
 from runbook.store.backup import Backup
 from runbook.store.blobs import Blobs
 from runbook.store.encryption import Identities
-from runbook.store.layout import BACKUP_NAME, MANIFEST
+from runbook.store.layout import BACKUP_NAME, MANIFEST, list_paths
 from runbook.store.manifest import Entry
 
 
@@ -31,21 +31,8 @@ class StoreDirectory:
         Stray files are left out. A backup that was renamed is not: its files must not be taken for unused.
         Raises BackupError.
         """
-        paths = self.list_paths("backups", "*")
+        paths = list_paths(self.root / "backups", "*")
         return [path.name for path in paths if BACKUP_NAME.fullmatch(path.name) or _may_have_manifest(path)]
-
-    def list_paths(self, directory: str, pattern: str) -> list[Path]:
-        """Return the paths in a directory of the store whose names match, sorted; none if it is missing.
-
-        Raises BackupError. `Path.glob` would report an unreadable directory as empty, and all files as unused.
-        """
-        try:
-            return sorted(path for path in (self.root / directory).iterdir() if path.match(pattern))
-        except FileNotFoundError, NotADirectoryError:
-            return []
-        except OSError as error:
-            message = f"{self.root / directory}: cannot be read: {error.strerror}"
-            raise BackupError(message, "check its disk and its permissions, then repeat this command") from error
 
     def backup(self, name: str) -> Backup:
         """Return a backup by its name. Raises BackupError if its manifest is not the one that was written."""

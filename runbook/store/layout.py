@@ -1,6 +1,9 @@
 """The names in the directory of a store. Other programs leave files there too, which are neither read nor removed."""
 
 import re
+from pathlib import Path
+
+from runbook.errors import BackupError
 
 MARKER = "store.json"
 MANIFEST = "manifest.json"
@@ -18,3 +21,17 @@ _STRAY_OF_WINDOWS = ("Thumbs.db", "desktop.ini", "$RECYCLE.BIN", "System Volume 
 def is_stray(name: str) -> bool:
     """Return whether a file system, a NAS or a file manager creates files of this name by itself."""
     return name.startswith(_STRAY) or name in _STRAY_OF_WINDOWS
+
+
+def list_paths(directory: Path, pattern: str) -> list[Path]:
+    """Return the paths in a directory of the store whose names match, sorted; none if it is missing.
+
+    Raises BackupError. `Path.glob` would report an unreadable directory as empty, and all files as unused.
+    """
+    try:
+        return sorted(path for path in directory.iterdir() if path.match(pattern))
+    except FileNotFoundError, NotADirectoryError:
+        return []
+    except OSError as error:
+        message = f"{directory}: cannot be read: {error.strerror}"
+        raise BackupError(message, "check its disk and its permissions, then repeat this command") from error

@@ -17,7 +17,7 @@ from runbook.records import files
 from runbook.store.backup import Backup
 from runbook.store.blobs import writing
 from runbook.store.directory import StoreDirectory
-from runbook.store.layout import is_stray
+from runbook.store.layout import is_stray, list_paths
 from runbook.store.losses import REPORTED, STATEFUL
 from runbook.store.manifest import CLOCK_SKEW, BackupManifest
 from runbook.store.proofs import refuted
@@ -393,7 +393,7 @@ def read_ledgers(
 
 def list_sites(store: StoreDirectory, backups: Iterable[Backup]) -> list[str]:
     """Return the names of the sites that have a stored ledger or one of `backups`."""
-    stored = {path.stem for path in store.list_paths("losses", "*.json") if not is_stray(path.name)}
+    stored = {path.stem for path in list_paths(store.root / "losses", "*.json") if not is_stray(path.name)}
     return sorted(stored.union(backup.manifest.site for backup in backups))
 
 

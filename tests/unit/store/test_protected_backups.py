@@ -207,6 +207,22 @@ def test_nothing_is_removed_if_a_directory_cannot_be_listed(
     assert not store.find().faults(["mysql/dump.sql"])
 
 
+def test_no_backup_appears_if_its_files_cannot_be_synced(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    store, scandir = Store.create(tmp_path / "store"), os.scandir
+
+    def fail(path):
+        if str(path).rstrip("/") == str(store.root / "files"):
+            raise OSError(errno.EIO, os.strerror(errno.EIO), str(path))
+        return scandir(path)
+
+    with store.writer("test", Recipients.of([])) as writer:
+        writer.add("mysql/dump.sql", [b"rows"])
+        monkeypatch.setattr(os, "scandir", fail)
+        with pytest.raises(BackupError, match="files: cannot be read"):
+            writer.finish()
+    assert store.ids() == []
+
+
 def test_a_renamed_backup_keeps_its_files(store: Store) -> None:
     old, last = made(store, 2, database=WHOLE), made(store, 1, database=WHOLE)
     old.directory.rename(old.directory.with_name("keep-this"))
