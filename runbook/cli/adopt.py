@@ -8,7 +8,6 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 from click.core import ParameterSource
@@ -19,9 +18,14 @@ from runbook.cli.path_types import STORE
 from runbook.errors import COMMAND_LINE, ParameterError, RunbookError, SecretError
 from runbook.site import settings
 from runbook.views.lines import Line, paragraphs
-
-if TYPE_CHECKING:
-    from runbook.operations.adopt.adoption import Adoption
+lazy from runbook.operations.adopt import Access
+lazy from runbook.operations.adopt import adopt as read
+lazy from runbook.operations.adopt.adoption import Adoption
+lazy from runbook.operations.adopt.nightly import NightlyOptions
+lazy from runbook.operations.adopt.summary import details, summary
+lazy from runbook.run.workspace import private
+lazy from runbook.secrets import SecretReference, redact_data
+lazy from runbook.site import editor_schema
 
 _VARIABLE = "RUNBOOK_SSH_PASSWORD"
 _TYPED = f"env:{_VARIABLE}"
@@ -90,13 +94,6 @@ def adopt(
     express, known mistakes, and the secrets and files that a rollout needs. Exit status 3 means that `verify` will find
     differences or cannot compare a service, 1 that a host did not answer.
     """
-    from runbook.operations.adopt import Access
-    from runbook.operations.adopt import adopt as read
-    from runbook.operations.adopt.nightly import NightlyOptions
-    from runbook.operations.adopt.summary import details, summary
-    from runbook.run.workspace import private
-    from runbook.secrets import redact_data
-
     if os.path.lexists(output):
         raise RunbookError(f"{output}: the file exists", "choose another --to")
     if not (os.path.isdir(output.parent) and os.access(output.parent, os.W_OK | os.X_OK)):
@@ -150,8 +147,6 @@ def _prompt_for_password() -> Iterator[None]:
 
 def _validate_secret_reference(option: str, text: str | None) -> str | None:
     """Return the reference of an option with an absolute path. Raises ParameterError if it leads to no secret."""
-    from runbook.secrets import SecretReference
-
     if text is None:
         return None
     try:
@@ -164,8 +159,6 @@ def _validate_secret_reference(option: str, text: str | None) -> str | None:
 
 def _plan_schema_file(output: Path) -> dict[Path, str]:
     """Return the path and text of the editor's schema to write beside `output`; empty if it exists."""
-    from runbook.site import editor_schema
-
     path = output.with_name(editor_schema.NAME)
     if os.path.lexists(path):
         return {}
@@ -174,8 +167,6 @@ def _plan_schema_file(output: Path) -> dict[Path, str]:
 
 def _build_closing_lines(adoption: Adoption, output: Path, command: str) -> list[Line]:
     """Return the last lines to print: the files written, a warning to copy a backup key, and the next command."""
-    from runbook.run.workspace import private
-
     lines = [Line(f"The comments in {output} have every service and finding in full.")]
     if names := [path.name for path in adoption.private_files]:
         lines.append(Line(f"{private.directory_of(output)}: only you can read, and git ignores: {first(names, 5)}"))

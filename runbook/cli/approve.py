@@ -3,11 +3,16 @@
 from pathlib import Path
 
 import click
+lazy import pandas as pd
 
 from runbook.cli import completion
 from runbook.cli.common import DIRECTORY, echo
 from runbook.cli.path_types import SIGNING_KEY
 from runbook.errors import RecordError
+lazy from runbook.engine.gates.cost import GateCost
+lazy from runbook.engine.gates.cost_text import CostText
+lazy from runbook.records.approvals import SHORTEST, PendingApproval, command
+lazy from runbook.views.tables import folded
 
 
 @click.command()
@@ -25,13 +30,6 @@ def approve(record: Path, gate: str, key: str | None, plan: str | None) -> None:
 
     --sign needs --hash as soon as the gate has had more than one plan in the record.
     """
-    import pandas as pd
-
-    from runbook.engine.gates.cost import GateCost
-    from runbook.engine.gates.cost_text import CostText
-    from runbook.records.approvals import SHORTEST, PendingApproval, command
-    from runbook.views.tables import folded
-
     if plan is not None and len(plan) < SHORTEST:
         raise click.BadParameter(f"expected at least {SHORTEST} characters, got {plan!r}", param_hint="'--hash'")
     pending = PendingApproval.find(record, gate, plan)

@@ -29,6 +29,14 @@ from runbook.cli.path_types import STORE
 from runbook.cli.running import Invocation, given_options, record_options
 from runbook.cli.stores import backups_in, open_store, optional_store_argument, site_name, store_argument
 from runbook.errors import COMMAND_LINE, BackupError, ParameterError, Problem
+lazy from runbook import chapters
+lazy from runbook._util.paths import upwards
+lazy from runbook.operations.backup.software.hollow import UncountedPackages
+lazy from runbook.run.rollout.server import provide_server
+lazy from runbook.signing.allowed_signers import AllowedSigners
+lazy from runbook.site.arguments import NOTEBOOK
+lazy from runbook.store.extraction import extract
+lazy from runbook.store.proofs import refuted
 
 backup_option = click.option(
     "--backup", metavar="NAME", help="The beginning of a backup's name.  [default: the newest with the parts whole]"
@@ -81,8 +89,6 @@ def texts_of(ctx: click.Context, operation: str) -> dict[str, str]:
 
 
 def _list_argument_names(operation: str) -> set[str]:
-    from runbook import chapters
-
     kind = chapters.operation(operation)
     assert kind is not None
     return set(kind.Arguments.model_fields)
@@ -90,9 +96,6 @@ def _list_argument_names(operation: str) -> set[str]:
 
 def run_operation(ctx: click.Context, name: str, site: Path, mode: str, options: Mapping[str, Any]) -> None:
     """Run an operation as `runbook operate` does, and exit. The options that it has as arguments become its `-p`."""
-    from runbook._util.paths import upwards
-    from runbook.run.rollout.server import provide_server
-
     notebooks = options["notebooks"] or upwards("notebooks")
     # The validation takes seconds to import the operation. Meanwhile the server imports it for the kernel.
     with provide_server({"operation": name, "notebooks": notebooks}) as server:
@@ -106,8 +109,6 @@ def run_operation(ctx: click.Context, name: str, site: Path, mode: str, options:
 @contextmanager
 def _report_as_options(ctx: click.Context) -> Iterator[None]:
     """Raise a ParameterError of the block again, with the notebook's parameters renamed to the command's options."""
-    from runbook.site.arguments import NOTEBOOK
-
     names = {item.name: flag_of(item) for item in ctx.command.params}
 
     def renamed(problem: Problem) -> Problem:
@@ -190,9 +191,6 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
     is 1 if a backup is damaged, or if none is complete. With SITE, only its own backups are checked. With --restore,
     DIR may be left out.
     """
-    from runbook.operations.backup.software.hollow import UncountedPackages
-    from runbook.signing.allowed_signers import AllowedSigners
-
     if site is not None:
         run_operation(ctx, "prove_backup", site, "verify", options)
     if options["directory"] is None:
@@ -254,10 +252,6 @@ def backup_extract(
     directory: Path, target: Path, part: str, backup: str | None, identities: Sequence[Path], signers: Path | None
 ) -> None:
     """Write the files of one part of a backup in DIR to a new directory, decrypted."""
-    from runbook.signing.allowed_signers import AllowedSigners
-    from runbook.store.extraction import extract
-    from runbook.store.proofs import refuted
-
     store, reference = open_store(directory, identities), backup or "last"
     chosen = store.find(reference, site_name(), [part])
     if reference == "last":

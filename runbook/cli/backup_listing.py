@@ -4,17 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
+lazy import msgspec
+lazy import pandas as pd
 
 from runbook._util.wording import plural, size
 from runbook.cli.common import FILE, echo, json_option, names_option, print_json, print_table
 from runbook.cli.stores import backups_in, open_store, store_argument
 from runbook.errors import BackupError
-
-if TYPE_CHECKING:
-    from runbook.store import Backup
+lazy from runbook.operations.backup.database.row_counts import row_counts
+lazy from runbook.operations.backup.moments import printed_end
+lazy from runbook.site.arguments import names_in
+lazy from runbook.store import Backup, Store
+lazy from runbook.store.proofs import PROVABLE, proofs_of
+lazy from runbook.views.tables import Table
 
 
 def state_of(item: Backup) -> str:
@@ -35,8 +39,6 @@ def state_of(item: Backup) -> str:
 
 def _describe_proofs(item: Backup) -> str:
     """Return the results of the proofs (restore tests), each with its parts: `proved 2016-05-01: database, znodes`."""
-    from runbook.store.proofs import proofs_of
-
     parts: dict[str, list[str]] = {}
     for part, proof in sorted(proofs_of(item).items()):
         parts.setdefault(str(proof), []).append(part)
@@ -45,8 +47,6 @@ def _describe_proofs(item: Backup) -> str:
 
 def _describe_proofs_and_gaps(item: Backup) -> str:
     """Return the results of the proofs, and the parts that could have one and have none."""
-    from runbook.store.proofs import PROVABLE, proofs_of
-
     texts = [_describe_proofs(item)]
     if unproved := sorted(PROVABLE.intersection(item.manifest.parts) - proofs_of(item).keys()):
         texts.append(f"not proved yet: {', '.join(unproved)}")
@@ -69,10 +69,6 @@ def print_parts(item: Backup) -> None:
 
 def data_of(item: Backup) -> dict[str, object]:
     """Return a backup as `--json` prints it."""
-    import msgspec
-
-    from runbook.store.proofs import proofs_of
-
     manifest = item.manifest
     return {
         "backup": item.id,
@@ -104,11 +100,6 @@ def messages_of(errors: Mapping[str, BackupError]) -> dict[str, str]:
 @json_option
 def backup_list(directory: Path, as_json: bool, tables: str | None = None, identities: Sequence[Path] = ()) -> None:
     """List the backups in DIR, or those of SITE, the oldest first. Needs no key."""
-    import pandas as pd
-
-    from runbook.store import Store
-    from runbook.views.tables import Table
-
     if identities and tables is None:
         raise click.UsageError("--identity needs --tables")
     if tables is not None:
@@ -137,13 +128,6 @@ def backup_list(directory: Path, as_json: bool, tables: str | None = None, ident
 
 def _list_rows(backups: Sequence[Backup], damaged: Mapping[str, BackupError], tables: str, *, as_json: bool) -> None:
     """Print the row counts of the backups that have the part `database`, or should have it."""
-    import pandas as pd
-
-    from runbook.operations.backup.database.row_counts import row_counts
-    from runbook.operations.backup.moments import printed_end
-    from runbook.site.arguments import names_in
-    from runbook.views.tables import Table
-
     names = names_in(tables)
     if not names or not all("." in name for name in names):
         raise click.BadParameter(f"expected DATABASE.TABLE, got {tables!r}", param_hint="--tables")

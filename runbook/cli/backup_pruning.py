@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -16,12 +16,13 @@ from runbook._util.wording import plural, size
 from runbook.cli.common import combined, cut_off, echo, print_json, showing_progress
 from runbook.cli.stores import backups_in, named_site, store_argument
 from runbook.errors import BackupError
-
-if TYPE_CHECKING:
-    from runbook.site.schema import KeepParameters
-    from runbook.store import Backup, Store
-    from runbook.store.ledger import LossLedger
-    from runbook.store.retention import Retention
+lazy from runbook.site.schema import KeepParameters
+lazy from runbook.site.values import PERIOD, PERIOD_HINT
+lazy from runbook.store import Backup, Store, policy, readers, removal
+lazy from runbook.store.acceptance import accept_losses
+lazy from runbook.store.ledger import LossLedger, list_sites
+lazy from runbook.store.policy import OLDEST, with_default_period
+lazy from runbook.store.retention import Retention
 
 _COUNTS = {
     "last": "Keep the N newest backups. Here and below, -1 sets no limit.",
@@ -34,8 +35,6 @@ _COUNTS = {
 
 
 def _validate_period(text: str) -> str:
-    from runbook.site.values import PERIOD, PERIOD_HINT
-
     if not re.fullmatch(PERIOD, text, re.ASCII):
         raise click.BadParameter(f"{text!r} is not a period: {PERIOD_HINT}")
     return text
@@ -133,8 +132,6 @@ def backup_prune(
     The copy from before a loss stays, even with --last-copies, until --accept-loss names the item. That also ends the
     warning. ITEM may be a pattern, such as 'shop.*'. ITEM@BACKUP leaves out the losses after that backup.
     """
-    from runbook.store import Store, policy
-
     if accepted:
         if keep or damaged or last_copies or any(value is not None for value in options.values()):
             raise click.UsageError(
@@ -175,9 +172,6 @@ def _accept_losses(store: Store, targets: Sequence[str], *, dry_run: bool, as_js
 
     Raises BackupError. With `dry_run`, only print them.
     """
-    from runbook.store.acceptance import accept_losses
-    from runbook.store.ledger import LossLedger, list_sites
-
     volatile = _read_volatile()
     with store.locked():
         backups, _ = backups_in(store)
@@ -197,8 +191,6 @@ def _accept_losses(store: Store, targets: Sequence[str], *, dry_run: bool, as_js
 
 def _store_acceptance(store: Store, ledgers: Sequence[LossLedger]) -> None:
     """Write the ledgers to the locked store. On a full disk, first delete the files that no backup uses."""
-    from runbook.store import removal
-
     unwritten = removal.store_ledgers(store, ledgers)
     if unwritten:
         removal.remove(store, (), {}, then_store=unwritten)
@@ -206,9 +198,6 @@ def _store_acceptance(store: Store, ledgers: Sequence[LossLedger]) -> None:
 
 def _merge_keep_rules(options: Mapping[str, Any]) -> KeepParameters:
     """Return the rules of the site, if one is named, with those of the options in their place."""
-    from runbook.site.schema import KeepParameters
-    from runbook.store.policy import with_default_period
-
     given = {name.removeprefix("keep_"): value for name, value in options.items() if value is not None}
     if site := named_site():
         return with_default_period(site.backups.keep.model_copy(update=given))
@@ -222,8 +211,6 @@ def _decide_pruning(
 
     Raises BackupError if a manifest cannot be read and is not to be removed: its files would count as unused.
     """
-    from runbook.store import policy, readers
-
     readable, unreadable = backups_in(store)
     if unreadable and not damaged:
         raise BackupError(next(iter(unreadable.values())).message, "add --damaged to remove this unreadable backup too")
@@ -245,8 +232,6 @@ def _print_pruning(pruning: _Pruning, rules: str, keep: datetime | None) -> None
 
     Scripts read the names, so those lines have nothing else.
     """
-    from runbook.store.policy import OLDEST
-
     heading = []
     if rules:
         heading.append(f"keep: {rules}")

@@ -6,7 +6,6 @@ import re
 import sys
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -14,10 +13,14 @@ from runbook._util.stdio import VISIBLE
 from runbook.cli.backup import backup_option, identity_option
 from runbook.cli.common import DIRECTORY, FILE, echo, json_option, print_json, showing_progress
 from runbook.cli.path_types import ANY_PATH, SIGNING_KEY
-
-if TYPE_CHECKING:
-    from runbook.operations.bundle.contents import BundleContents
-    from runbook.store import Backup
+lazy from runbook._util.wording import plural, size
+lazy from runbook.operations.bundle.contents import BundleContents, signed_by
+lazy from runbook.operations.bundle.making import make
+lazy from runbook.operations.bundle.reading import SoftwareBundle
+lazy from runbook.records.signatures import signing_with
+lazy from runbook.signing.allowed_signers import AllowedSigners
+lazy from runbook.store import Backup, Identities, Store
+lazy from runbook.store.layout import MARKER
 
 _UNITS = {"k": 10**3, "m": 10**6, "g": 10**9, "ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30}
 _SMALLEST_PART = 10**5
@@ -43,8 +46,6 @@ def _print_note(text: str) -> None:
 
 def _find_backup(directory: Path, backup: str | None, identities: Sequence[Path]) -> Backup:
     """Return the named backup, or else the newest with software; then print which newer ones were passed over."""
-    from runbook.store import Identities, Store
-
     store = Store.open(directory, Identities.of(identities))
     chosen = store.find(backup or "last", parts=["software"])
     if backup in (None, "last"):
@@ -112,12 +113,6 @@ def bundle_make(
     It has the packages with a yum repository, ZooKeeper, the images, the parameters, the notebooks, and the wheels of
     the runbook. It has no data, and is not encrypted.
     """
-    from runbook._util.wording import plural, size
-    from runbook.operations.bundle.contents import signed_by
-    from runbook.operations.bundle.making import make
-    from runbook.operations.bundle.reading import SoftwareBundle
-    from runbook.records.signatures import signing_with
-
     if wheels and no_wheels:
         raise click.UsageError("--wheels and --no-wheels exclude each other")
     with signing_with(key), showing_progress():
@@ -160,11 +155,6 @@ def bundle_verify(
 
     BUNDLE and OLD are archives, one of their parts, or directories into which they were unpacked.
     """
-    from runbook._util.wording import plural
-    from runbook.operations.bundle.contents import signed_by
-    from runbook.operations.bundle.reading import SoftwareBundle
-    from runbook.signing.allowed_signers import AllowedSigners
-
     opened = SoftwareBundle.open(path)
     signature = signed_by(opened.envelope, AllowedSigners.load(signers) if signers else None)
     with showing_progress():
@@ -195,12 +185,6 @@ def bundle_unpack(
     SOURCE is a bundle, or a directory of backups, from which software and parameters are taken. Unpack a bundle of
     `--since` into the directory of the earlier one.
     """
-    from runbook._util.wording import plural
-    from runbook.operations.bundle.contents import signed_by
-    from runbook.operations.bundle.reading import SoftwareBundle
-    from runbook.signing.allowed_signers import AllowedSigners
-    from runbook.store.layout import MARKER
-
     is_store = (source / MARKER).exists()
     if not is_store and (backup or identities):
         raise click.UsageError("--backup and --identity apply only to a directory of backups")

@@ -8,18 +8,24 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, nullcontext
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+lazy from rich.text import Text
 
 from runbook._util.stdio import VISIBLE
 from runbook.cli import path_types
 from runbook.views.reminder import Reminder
 from runbook.views.terminal import SafeConsole
-
-if TYPE_CHECKING:
-    from runbook.records.history import History
-    from runbook.views.lines import Line
+lazy from runbook.events import Event, subscribe
+lazy from runbook.hosts.trace import describe_wait
+lazy from runbook.records import closing
+lazy from runbook.records.briefing.shown import ShownRecord
+lazy from runbook.records.briefing.whole import briefing
+lazy from runbook.records.history import History
+lazy from runbook.run.references import find_record
+lazy from runbook.site.times import NotATime, read_time
+lazy from runbook.views.lines import Line, fitted
 
 Decorator = Callable[[Callable[..., None]], Callable[..., None]]
 
@@ -81,8 +87,6 @@ def table_console() -> SafeConsole:
 
 def print_lines(lines: Iterable[Line]) -> None:
     """Print lines, wrapped and in colour if there is a terminal."""
-    from runbook.views.lines import fitted
-
     console = table_console()
     for text in fitted(lines, console.width):
         console.print(text, soft_wrap=True)
@@ -90,9 +94,6 @@ def print_lines(lines: Iterable[Line]) -> None:
 
 def print_briefing(directory: Path, history: History, *, verbose: bool = False) -> None:
     """Print the summary with which a run ends, for the record in `directory`."""
-    from runbook.records.briefing.shown import ShownRecord
-    from runbook.records.briefing.whole import briefing
-
     print_lines(briefing(ShownRecord(directory, history, table_console().width, verbose)))
 
 
@@ -104,10 +105,6 @@ def echo(text: object, *, err: bool = False) -> None:
 @contextmanager
 def showing_progress() -> Iterator[None]:
     """Show the latest progress of the block on standard error: in one line on a terminal, and now and then in a log."""
-    from rich.text import Text
-
-    from runbook.events import Event, subscribe
-
     console = SafeConsole(stderr=True)
     latest = "working"
 
@@ -128,8 +125,6 @@ def showing_progress() -> Iterator[None]:
 
 def telling_waits() -> Reminder:
     """Return a context manager that prints on standard error which host a long block is waiting for."""
-    from runbook.hosts.trace import describe_wait
-
     return Reminder(describe_wait, _print_reminder)
 
 
@@ -142,8 +137,6 @@ _MINUTES_OR_MONTHS = re.compile(r"([0-9]{1,9}) ?[mM]")
 
 def record_path(reference: str) -> Path:
     """Return the directory of the record that an argument names (`find_record`). Raises RecordError."""
-    from runbook.run.references import find_record
-
     return find_record(reference)
 
 
@@ -152,8 +145,6 @@ def point_in_time(text: str) -> datetime:
 
     `m` means minutes, which a note on standard error states.
     """
-    from runbook.site.times import NotATime, read_time
-
     if age := _MINUTES_OR_MONTHS.fullmatch(text):
         click.echo(f"{text} is read as {age[1]} minutes; for months, write {age[1]}mo", err=True)
         text = f"{age[1]}min"
@@ -230,8 +221,6 @@ def close_dead(outputs: Path) -> None:
 
     A command searches each directory once.
     """
-    from runbook.records import closing
-
     context = click.get_current_context(silent=True)
     searched = context.meta.setdefault(f"{__name__}.searched", set()) if context else set()
     if outputs.absolute() in searched:

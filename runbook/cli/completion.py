@@ -6,6 +6,7 @@ from pathlib import Path
 import click
 
 from runbook._util.paths import upwards
+lazy from runbook.site import GATES
 
 
 def operations(ctx: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
@@ -16,8 +17,6 @@ def operations(ctx: click.Context, parameter: click.Parameter, begun: str) -> li
 
 def gates(ctx: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
     """Offer the gates of the runbook."""
-    from runbook.site import GATES
-
     return _filter_by_prefix(GATES, begun)
 
 

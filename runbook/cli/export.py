@@ -6,16 +6,21 @@ import gc
 import shlex
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+lazy import msgspec
+lazy from rich.table import Table
+lazy from rich.text import Text
 
 from runbook.cli.common import DIRECTORY, FILE, echo, json_option, print_json, print_table, telling_waits
 from runbook.cli.path_types import ANY_PATH
-
-if TYPE_CHECKING:
-    from runbook.export.report.result import ExportReport
-    from runbook.export.run import Target
+lazy from runbook.export import compare as probes
+lazy from runbook.export import run
+lazy from runbook.export.reading import sources
+lazy from runbook.export.report import overview
+lazy from runbook.export.report.result import ExportReport
+lazy from runbook.export.run import Target
 
 _sources = click.argument("paths", metavar="SOURCE...", nargs=-1, required=True, type=ANY_PATH)
 _identities = click.option(
@@ -75,11 +80,6 @@ def _run_export(
     as_json: bool,
 ) -> None:
     """Write the export to `to`, and print its report. With `strict`, exit with status 3 unless it is exact."""
-    import msgspec
-
-    from runbook.export import run
-    from runbook.export.reading import sources
-
     gc.disable()  # the ledgers are a million small objects, none of which is garbage
     try:
         with telling_waits():
@@ -97,8 +97,6 @@ def _run_export(
 
 def _print_report(report: ExportReport, target: Target, to: Path, details: bool) -> None:
     """Print an export's overview, or all `details`, and the next steps."""
-    from runbook.export.report import overview
-
     echo("\n".join(report.text() if details else overview.lines(report)))
     echo(f"report on every field: {to / 'report.html'}")
     if any(item.status == "needs a decision" for item in report.items):
@@ -136,12 +134,6 @@ def compare(
     Exit status 3 means that a probe differs or fails on both sides, or that none of an app's health checks could be
     run and no --path is given. Certificates are not verified.
     """
-    from rich.table import Table
-    from rich.text import Text
-
-    from runbook.export import compare as probes
-    from runbook.export.reading import sources
-
     with telling_waits():
         content = sources.read(paths, identities=identities)
         pairs = probes.compare(content, new, old, urls, bodies=not status_only)

@@ -7,7 +7,7 @@ import json
 import os
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 
@@ -29,10 +29,12 @@ from runbook.cli.path_types import ANY_PATH, PATH_TEXT, PathText
 from runbook.cli.running import given_options
 from runbook.errors import RunbookError, install_hint
 from runbook.views.terminal import SafeConsole
-
-if TYPE_CHECKING:
-    from runbook.fleet.history import FleetHistory
-    from runbook.fleet.order import FleetOrder
+lazy from runbook.fleet import FleetRun, cluster, record, run, tables
+lazy from runbook.fleet.dask_import import import_dask
+lazy from runbook.fleet.history import FleetHistory
+lazy from runbook.fleet.order import FleetAccess, FleetOrder, require_site
+lazy from runbook.fleet.reviewed import FleetPlan, as_rollout, concerns_plan
+lazy from runbook.run.approvals import last_plan
 
 ACCESS = ("scheduler", "tls_ca", "tls_cert", "tls_key", "store", "parallel", "worker_timeout")
 """The options that are fields of `FleetAccess`."""
@@ -230,11 +232,6 @@ def _build_operation_options(ctx: click.Context, name: str, mode: str, texts: di
 def _run_fleet(ctx: click.Context, options: Callable[[], Mapping[str, Any]]) -> None:
     """Begin or resume the run of this command, print its result, and exit. `options` are those of its rollouts."""
     _require_extra()
-    from runbook.fleet import FleetRun, run
-    from runbook.fleet.order import FleetAccess
-    from runbook.fleet.reviewed import FleetPlan, as_rollout, concerns_plan
-    from runbook.run.approvals import last_plan
-
     given = _read_given_options(ctx)
     outputs, console = given.get("outputs") or upwards("outputs"), SafeConsole(stderr=True)
     access = {name: given[name] for name in ACCESS if name in given}
@@ -280,8 +277,6 @@ def _format_option_names(ctx: click.Context, names: Sequence[str]) -> str:
 
 def _build_order(ctx: click.Context, given: Mapping[str, Any], options: Mapping[str, Any]) -> FleetOrder:
     """Return the order of a new run. Raises UsageError for options that contradict each other."""
-    from runbook.fleet.order import FleetOrder
-
     for name, needed in (("approve_wave", "resume"), ("worker_timeout", "scheduler")):
         if name in given and needed not in given:
             raise click.UsageError(f"{_format_option_names(ctx, [name])} needs --{needed}")
@@ -300,8 +295,6 @@ def _build_order(ctx: click.Context, given: Mapping[str, Any], options: Mapping[
 
 def _print_run(history: FleetHistory, directory: Path, *, as_json: bool) -> None:
     """Print a fleet run as JSON, or as the table of its sites and the closing lines."""
-    from runbook.fleet import record, tables
-
     if as_json:
         click.echo(json.dumps({"record": str(directory), **record.summary(history)}, indent=2))
         return
@@ -314,8 +307,6 @@ def _require_extra() -> None:
     """Import Dask without the operator's settings. Raises RunbookError if the extra `fleet` is not installed."""
     if missing := [name for name in ("distributed", "fsspec") if importlib.util.find_spec(name) is None]:
         raise RunbookError(f"a fleet needs the extra `fleet`: {missing[0]} is not installed", install_hint(*missing))
-    from runbook.fleet.dask_import import import_dask
-
     import_dask()
 
 
@@ -330,9 +321,6 @@ def fleet_show(ctx: click.Context, reference: str, site: str | None, outputs: Pa
 
     It may still be running. The exit status is 1 if a record was modified, otherwise 0.
     """
-    from runbook.fleet import FleetRun, tables
-    from runbook.fleet.order import require_site
-
     if site is not None and as_json:
         raise click.UsageError("--json always prints all sites in full: remove --site")
     run = FleetRun.find(reference, outputs or "outputs")
@@ -356,9 +344,6 @@ def fleet_show(ctx: click.Context, reference: str, site: str | None, outputs: Pa
 def fleet_scheduler(ctx: click.Context, /, address: str, **_: Any) -> None:
     """Run a Dask scheduler at ADDRESS, such as tls://0.0.0.0:8786, until it is ended. It keeps no state."""
     _require_extra()
-    from runbook.fleet import cluster
-    from runbook.fleet.order import FleetAccess
-
     access = FleetAccess(
         scheduler=address, **{name: value for name, value in _read_given_options(ctx).items() if name in ACCESS}
     )
@@ -391,9 +376,6 @@ def fleet_worker(ctx: click.Context, /, address: str, reaches: tuple[str, ...], 
     Start it in a copy of the working directory, with the keys and secrets of its sites.
     """
     _require_extra()
-    from runbook.fleet import cluster
-    from runbook.fleet.order import FleetAccess
-
     given = _read_given_options(ctx)
     access = FleetAccess(scheduler=address, **{name: value for name, value in given.items() if name in ACCESS})
     cluster.serve_worker(access, given.get("outputs") or upwards("outputs"), reaches, listen, echo)

@@ -7,6 +7,7 @@ import click
 
 from runbook.cli import completion
 from runbook.cli.common import combined
+lazy from runbook.run.approvals.reviewed_plan import ReviewedPlan
 
 _OPTIONS = (
     click.option(
@@ -48,8 +49,6 @@ def with_plan(options: Mapping[str, Any], *, resumed: bool = False, site_named: 
         raise click.UsageError("--plan is empty: name the record of a plan")
     if not resumed and options.get("mode") != "apply":
         raise click.UsageError("--plan needs --mode apply")
-    from runbook.run.approvals.reviewed_plan import ReviewedPlan
-
     plan, which = ReviewedPlan.find(reference, options.get("outputs"), site_named=site_named or resumed)
     if which:
         click.echo(which, err=True)

@@ -5,6 +5,8 @@ from pathlib import Path
 import click
 
 from runbook.cli.common import names_option, site_argument
+lazy from runbook.operations.images import lines, save
+lazy from runbook.site import Site
 
 
 @click.group()
@@ -23,11 +25,8 @@ def images_save(site: Path, names: tuple[str, ...], no_pull: bool) -> None:
     archive that already matches its SHA-256 in SITE is left alone. Checksums that SITE lacks are printed last; copy
     them into its section `images`.
     """
-    from runbook.operations import images
-    from runbook.site import Site
-
     saved = []
-    for image in images.save(Site.load(site), names, pull=not no_pull):
+    for image in save(Site.load(site), names, pull=not no_pull):
         saved.append(image)
         click.echo(image)
-    click.echo(images.lines(saved), nl=False)
+    click.echo(lines(saved), nl=False)

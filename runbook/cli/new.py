@@ -6,6 +6,9 @@ from pathlib import Path
 import click
 
 from runbook.cli.common import DIRECTORY
+lazy from runbook._util.paths import upwards
+lazy from runbook.run.notebooks import Notebook
+lazy from runbook.run.workspace import scaffold
 
 
 @click.command()
@@ -19,10 +22,6 @@ def new(kind: str, name: str, notebooks: Path | None) -> None:
     is, and only writes a file below /var/lib/runbook/own on the hosts. From then on, every rollout of all chapters
     includes a new notebook or chapter.
     """
-    from runbook._util.paths import upwards
-    from runbook.run.notebooks import Notebook
-    from runbook.run.workspace import scaffold
-
     write = {"notebook": scaffold.notebook, "chapter": scaffold.chapter, "operation": scaffold.operation}[kind]
     paths = write(notebooks or upwards("notebooks"), name)
     click.echo(f"created {' and '.join(map(os.path.relpath, paths))}")

@@ -12,6 +12,13 @@ from runbook.cli.common import FILE, mode_option, record_path
 from runbook.cli.common import NOTEBOOK_OPTIONS as OPTIONS
 from runbook.cli.gates import gate_options
 from runbook.cli.running import Invocation, given_options, run_options
+lazy from runbook import chapters
+lazy from runbook.cli import catalogue
+lazy from runbook.errors import COMMAND_LINE, ParameterError
+lazy from runbook.run.notebooks import notebook_of
+lazy from runbook.run.rollout import start
+lazy from runbook.run.rollout.server import provide_server
+lazy from runbook.site import Site, yaml_source
 
 
 def _parse_parameters(ctx: click.Context, option: click.Parameter, given: Iterable[str]) -> dict[str, str]:
@@ -39,9 +46,6 @@ parameters_option = click.option(
 
 def _parse_value(name: str, text: str, default: object) -> Any:
     """Read a value as YAML. If the notebook's default is a string, keep it as written, unless it is a `[list]`."""
-    from runbook.errors import COMMAND_LINE, ParameterError
-    from runbook.site import yaml_source
-
     if isinstance(default, str) and not text.startswith("["):
         return text
     try:
@@ -62,10 +66,6 @@ def validated_parameters(name: str, site_file: Path | None, notebooks: Path, tex
 
     Without `site_file`, only their names are validated.
     """
-    from runbook import chapters
-    from runbook.run.notebooks import notebook_of
-    from runbook.site import Site
-
     notebook = notebook_of(notebooks, name)
     defaults = notebook.defaults
     given = {key: _parse_value(key, text, defaults.get(key)) for key, text in texts.items()}
@@ -91,8 +91,6 @@ def parameters_of(
 
 def _refuse_other_record(name: str, reference: str) -> None:
     """Raise UsageError unless the record is one of the operation `name`."""
-    from runbook.run.rollout import start
-
     if (recorded := start.operation_of(record_path(reference))) != name:
         command = f"operate {recorded}" if recorded else "rollout"
         raise click.UsageError(f"{reference} is a record of `runbook {command}`: resume it with that command")
@@ -112,9 +110,6 @@ class OperateCommand(click.Command):
         if "name" not in words:
             super().format_help(ctx, formatter)
             return
-        from runbook.cli import catalogue
-        from runbook.run.notebooks import notebook_of
-
         notebook = notebook_of(Path(words.get("notebooks") or upwards("notebooks")), words["name"])
         formatter.write_usage(f"{ctx.command_path} {notebook.number}", "SITE [-p NAME=VALUE]... [OPTIONS]")
         catalogue.write_help(formatter, notebook)
@@ -144,8 +139,6 @@ def operate(
     if name is None:
         if parameters or set(given_options(ctx, options)) - {"notebooks"}:
             raise click.UsageError("Missing argument 'NAME'.")
-        from runbook.cli import catalogue
-
         formatter = ctx.make_formatter()
         catalogue.write_list(formatter, notebooks)
         click.echo(formatter.getvalue(), nl=False)
@@ -158,8 +151,6 @@ def operate(
         ctx.exit(invocation.run(site))
     if site is None and "plan" not in invocation.given:
         raise click.UsageError("Missing argument 'SITE'.")
-    from runbook.run.rollout.server import provide_server
-
     with provide_server({"operation": name, "notebooks": notebooks}) as server:  # it imports during the validation
         values = parameters_of(invocation, name, site, notebooks, parameters)
         ctx.exit(invocation.run(site, operation=name, parameters=values, server=server))

@@ -6,6 +6,10 @@ from pathlib import Path
 import click
 
 from runbook.cli.common import mode_option, reason_option, site_argument
+lazy from runbook.engine.modes import Mode
+lazy from runbook.pages import server
+lazy from runbook.pages.board.served import BOARD
+lazy from runbook.pages.console.served import CONSOLE
 
 
 def _add_page_options(command: Callable[..., None]) -> Callable[..., None]:
@@ -30,10 +34,6 @@ def console(site: Path, bind: str, port: int, mode: str, reason: str | None = No
 
     Prints an address that contains a token; whoever has it can use the page. Press Ctrl-C to end.
     """
-    from runbook.engine.modes import Mode
-    from runbook.pages import server
-    from runbook.pages.console.served import CONSOLE
-
     server.serve(CONSOLE, site, bind=bind, port=port, mode=Mode(mode), show=click.echo, reason=reason or "")
 
 
@@ -47,10 +47,6 @@ def board(site: Path, bind: str, port: int, mode: str, language: str, reason: st
 
     Prints an address that contains a token; whoever has it can use the page. Press Ctrl-C to end.
     """
-    from runbook.engine.modes import Mode
-    from runbook.pages import server
-    from runbook.pages.board.served import BOARD
-
     server.serve(
         BOARD, site, bind=bind, port=port, mode=Mode(mode), show=click.echo, reason=reason or "", language=language
     )

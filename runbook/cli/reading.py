@@ -8,13 +8,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from itertools import accumulate, zip_longest
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from click.core import ParameterSource
 from rich.cells import cell_len
 from rich.table import Column, Table
 from rich.text import Text
+lazy import msgspec
 
 from runbook._util.paths import upwards
 from runbook._util.stdio import VISIBLE
@@ -37,10 +38,18 @@ from runbook.cli.common import (
 )
 from runbook.views.lines import Line, paragraphs
 from runbook.views.terminal import SafeConsole
-
-if TYPE_CHECKING:
-    from runbook.records.history import History
-    from runbook.records.listing import RecordRow
+lazy from runbook._util.wording import plural
+lazy from runbook.engine.outcomes import INTERRUPTED, Outcome
+lazy from runbook.errors import RecordError
+lazy from runbook.records import crate, index, listing, query, record
+lazy from runbook.records import record as records
+lazy from runbook.records.difference import compare
+lazy from runbook.records.history import History
+lazy from runbook.records.host_history import ChangeFilter, may_have_changes
+lazy from runbook.records.listing import FINDINGS, RecordRow
+lazy from runbook.records.pruning import Pruning
+lazy from runbook.records.record import history_of
+lazy from runbook.records.terminal import Selection, data, heading, lines
 
 COUNTS = ("changed", "failed", "checks", "drift")
 HEADINGS = ("record", "mode", "outcome", "ran", *COUNTS, "operator")
@@ -59,9 +68,6 @@ def _warn_if_missing(ctx: click.Context, parameter: click.Parameter, outputs: Pa
 
 def _parse_outcome(text: str) -> str:
     """Return the outcome that a text names, in any case and with - or _ for a blank. Raises BadParameter."""
-    from runbook.engine.outcomes import INTERRUPTED, Outcome
-    from runbook.records.listing import FINDINGS
-
     known = [*map(str, Outcome), INTERRUPTED, FINDINGS]
     if (outcome := re.sub("[-_]", " ", text.lower())) not in known:
         raise click.BadParameter(f"{text!r} is not an outcome; known: {', '.join(known)}")
@@ -107,10 +113,6 @@ def list_records(
     The history of one host, with its drains and restores:
       runbook record list --changed --host node2 --since 30d
     """
-    import msgspec
-
-    from runbook.records import index, listing
-
     close_dead(outputs)
     period = {name: criteria.pop(name, None) for name in ("since", "until")}
     # The row of an open record has the outcome that it would get if it were closed now, which is usually `died`.
@@ -135,8 +137,6 @@ def list_records(
 
 def _count_on_hosts(outputs: Path, rows: Iterable[RecordRow], hosts: Sequence[str]) -> Iterator[RecordRow]:
     """Yield the rows with steps on these hosts, and with their counts. Read no journal if all its steps were ok."""
-    from runbook.records import listing
-
     for row in rows:
         is_quiet = not (row.subjects or row.changed or row.failed or row.drift)
         if is_quiet and not set(hosts).isdisjoint(row.hosts):
@@ -149,9 +149,6 @@ def _count_on_hosts(outputs: Path, rows: Iterable[RecordRow], hosts: Sequence[st
 
 def _read_histories(outputs: Path, rows: Iterable[RecordRow]) -> Iterator[tuple[RecordRow, History]]:
     """Yield the records that can be read, and warn of the others: an audit must not miss them silently."""
-    from runbook.errors import RecordError
-    from runbook.records.record import history_of
-
     for row in (row for row in rows if not row.problem):
         try:
             yield row, history_of(outputs / row.record)
@@ -168,8 +165,6 @@ def _list_changes(
     until: datetime | None,
 ) -> None:
     """Print the changes that these records made to `hosts` within the period, the oldest first."""
-    from runbook.records.host_history import ChangeFilter, may_have_changes
-
     wanted = ChangeFilter(hosts, since, until)
     # A record that began earlier may have been resumed within the period.
     rows = [row for row in rows if not (since and row.finished and datetime.fromisoformat(row.finished) < since)]
@@ -273,9 +268,6 @@ def show_record(
 
     RECORD is a directory, the name of a record in outputs, a unique prefix of that name, or "last".
     """
-    from runbook.records import record as records
-    from runbook.records.terminal import Selection, data, heading, lines
-
     history = records.history_of(record)
     changed |= scripts and not (failed or verbose or as_json)  # the steps that are ok have no script
     selection = Selection(hosts or None, changed, failed, scripts)
@@ -304,16 +296,13 @@ def diff_records(first: Path, second: Path, as_json: bool) -> None:
 
     Times, durations and ids are ignored. FIRST and SECOND are records as in `runbook record show`.
     """
-    from runbook.records import record as records
-    from runbook.records.difference import compare
-
     differences = compare(records.history_of(first), records.history_of(second))
     if as_json:
         print_json(differences)
         return
-    for group, lines in differences.items():
+    for group, changes in differences.items():
         echo(group)
-        for line in lines:
+        for line in changes:
             echo(f"  {line}")
     if not differences:
         click.echo("no differences")
@@ -335,9 +324,6 @@ def query_records(sql: str, outputs: Path, as_json: bool) -> None:
                             WHERE status = 'changed' GROUP BY step ORDER BY n DESC"
     """
 
-    from runbook.records import query
-    from runbook.records import record as records
-
     result = query.select(sql, records.all_of(outputs))
     if as_json:
         rows = [dict(zip(result.columns, row, strict=True)) for row in result.rows]
@@ -354,8 +340,6 @@ def export_record(record: Path, target: Path) -> None:
 
     RECORD is as in `runbook record show`. After unpacking, `runbook record verify` works as before.
     """
-    from runbook.records import crate
-
     crate.export(record, target)
     click.echo(target)
 
@@ -378,10 +362,6 @@ def prune_records(outputs: Path, keep: datetime, yes: bool, as_json: bool) -> No
     modified are kept, with all later ones, and so is the newest record. --json asks nothing, and removes only with
     --yes.
     """
-    from runbook._util.wording import plural
-    from runbook.records import index, record
-    from runbook.records.pruning import Pruning
-
     close_dead(outputs)
     pruning = Pruning.of(outputs, keep)
     count = f"{len(pruning.directories)} of {plural(len(record.all_of(outputs)), 'record')}"

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
@@ -12,10 +11,15 @@ from runbook.cli import completion
 from runbook.cli.common import DIRECTORY, FILE, close_dead, echo, json_option, print_json, record_path
 from runbook.cli.path_types import SIGNING_KEY
 from runbook.cli.reading import READING
-
-if TYPE_CHECKING:
-    from runbook.records.verification import Verification
-    from runbook.run.anchors import AnchorAudit
+lazy from runbook._util.paths import upwards
+lazy from runbook._util.stdio import print_note
+lazy from runbook.records import record as records
+lazy from runbook.records import signatures
+lazy from runbook.records.closing import close_abandoned, restore_notebooks
+lazy from runbook.records.verification import Verification, chain_in, verify
+lazy from runbook.run.anchors import AnchorAudit
+lazy from runbook.signing.allowed_signers import AllowedSigners
+lazy from runbook.site import Site
 
 
 @click.group()
@@ -26,8 +30,6 @@ def record(ctx: click.Context) -> None:
     Records of killed rollouts are closed first, with the outcome `died`.
     """
     if ctx.invoked_subcommand != "close":  # that command closes the record itself, with the given reason
-        from runbook._util.paths import upwards
-
         close_dead(upwards("outputs"))
 
 
@@ -53,12 +55,6 @@ def record_verify(
     Reports files and journal lines that differ. PATH is a record as in `runbook record show`, or a directory whose
     records are all verified.  [default: outputs]
     """
-    from runbook._util.paths import upwards
-    from runbook.records import record as records
-    from runbook.records import signatures
-    from runbook.records.verification import chain_in, verify
-    from runbook.signing.allowed_signers import AllowedSigners
-
     if require_signature and signers is None:
         raise click.UsageError("--require-signature needs --signers")
     allowed = AllowedSigners.load(signers) if signers else None
@@ -120,9 +116,6 @@ def _build_verification_data(result: Verification, is_signed: bool, signatures: 
 
 def _audit_anchors(site: Path, outputs: Path) -> AnchorAudit:
     """Read the digests that rollouts left on the site's hosts (anchors), and return their comparison with `outputs`."""
-    from runbook.run.anchors import AnchorAudit
-    from runbook.site import Site
-
     return AnchorAudit.of(Site.load(site), outputs)
 
 
@@ -137,9 +130,6 @@ def _audit_anchors(site: Path, outputs: Path) -> AnchorAudit:
 )
 def record_sign(directory: Path, key: str | None) -> None:
     """Add a signature to the closed record RECORD."""
-    from runbook._util.stdio import print_note
-    from runbook.records import signatures
-
     echo(f"{directory}: signed with {signatures.add(directory, key, print_note)}")
 
 
@@ -152,8 +142,6 @@ def record_close(directory: Path, reason: str | None) -> None:
     Use it after a full disk, a killed process or a power loss. The record's outcome becomes `died`, with the
     cause. A record that was modified, or is still being written, is refused.
     """
-    from runbook.records.closing import close_abandoned
-
     history = close_abandoned(directory, reason)
     echo(": ".join(filter(None, [f"{directory}: closed: {history.outcome}", history.stopped])))
 
@@ -166,8 +154,6 @@ def record_restore_notebooks(directory: Path) -> None:
     Each gets the bytes with which it was sealed, and its edits are lost. A record with any other modification is
     refused.
     """
-    from runbook.records.closing import restore_notebooks
-
     restored = restore_notebooks(directory)
     echo("\n".join(f"{path}: restored" for path in restored) or f"{directory}: no notebook was edited")
 

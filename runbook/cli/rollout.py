@@ -27,6 +27,14 @@ from runbook.cli.common import (
 from runbook.cli.gates import gate_options
 from runbook.cli.overview import CommandWithStatuses
 from runbook.cli.running import Invocation, run_options
+lazy from runbook import own
+lazy from runbook._util.paths import upwards
+lazy from runbook._util.wording import plural
+lazy from runbook.overview import preflight
+lazy from runbook.run.rollout import own_code
+lazy from runbook.run.rollout.validation import validate_files
+lazy from runbook.secrets import redact_data
+lazy from runbook.site import Site
 
 
 @click.command()
@@ -39,10 +47,6 @@ def validate(ctx: click.Context, sites: tuple[Path, ...], notebooks: Path | None
     This imports the modules of own/, and runs no cell. It reads no SSH key, ssh.config, image or package, and writes no
     record. The exit status is 2 if there is a problem.
     """
-    from runbook._util.paths import upwards
-    from runbook._util.wording import plural
-    from runbook.run.rollout.validation import validate_files
-
     result = validate_files(sites, notebooks or upwards("notebooks"))
     for warning in (warning for site in result.sites for warning in site.warnings()):
         echo(f"warning: {warning}")
@@ -59,17 +63,9 @@ def validate(ctx: click.Context, sites: tuple[Path, ...], notebooks: Path | None
 @click.pass_context
 def check(ctx: click.Context, site: Path, as_json: bool) -> None:
     """Validate the parameter file SITE and own/, and check every host. Changes nothing."""
-    from runbook import own
-    from runbook._util.paths import upwards
-    from runbook.overview import preflight
-    from runbook.secrets import redact_data
-    from runbook.site import Site
-
     loaded = Site.load(site)
     notebooks = upwards("notebooks")
     if loaded.own or own.beside(notebooks).is_dir():
-        from runbook.run.rollout import own_code
-
         own_code.validate_directory(loaded, notebooks)
     result = preflight.run(loaded)
     if as_json:

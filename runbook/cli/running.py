@@ -11,7 +11,7 @@ from collections.abc import Callable, Collection
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
 from click.core import ParameterSource
@@ -22,9 +22,12 @@ from runbook.cli.common import DIRECTORY, cell_timeout_option, combined, print_b
 from runbook.cli.gates import with_plan
 from runbook.cli.path_types import SIGNING_KEY
 from runbook.errors import COMMAND_LINE, ParameterError
-
-if TYPE_CHECKING:
-    from runbook.run.progress.finished import Finished
+lazy from runbook.records import notification, signatures
+lazy from runbook.run.progress.finished import Finished
+lazy from runbook.run.references import find_to_follow
+lazy from runbook.run.rollout import start
+lazy from runbook.run.rollout.server import provide_server
+lazy from runbook.site import settings
 
 FIXED = ("chapters", "mode", "from", "to", "hosts", "outputs", "active_checks", "retry_failed")
 """Options that cannot be changed when a rollout is resumed."""
@@ -171,15 +174,10 @@ class Invocation:
 
         `more` adds options to `given`, or overrides them. In mode `apply` the run changes the hosts.
         """
-        from runbook.run.rollout.server import provide_server
-
         given = self.given | more
         with ExitStack() as stack:
             if not (self.resume or self.retry_failed or "plan" in given):  # a record names the notebooks of these
                 given["server"] = stack.enter_context(provide_server(given))
-            from runbook.records import notification, signatures  # the server imports meanwhile
-            from runbook.site import settings
-
             with signatures.signing_with(self.sign), settings.given(notification.VARIABLE, self.notify):
                 finished = self._run_rollout(site, given)
         if self.as_json:
@@ -193,9 +191,6 @@ class Invocation:
 
         Only a new run needs `site`, and raises UsageError without it. The others find it in their record.
         """
-        from runbook.run.references import find_to_follow
-        from runbook.run.rollout import start
-
         if self.resume:
             return start.resume(find_to_follow(self.resume), site, given, accept_changes=self.accept_changes)
         if self.retry_failed:

@@ -6,14 +6,21 @@ import json
 from collections.abc import Iterator
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import click
+lazy from rich.table import Table
+lazy from rich.text import Text
 
 from runbook.cli.common import echo, print_table, site_argument, telling_waits
-
-if TYPE_CHECKING:
-    from runbook.overview.status import ClusterStatus
+lazy from runbook.cluster.causes import text
+lazy from runbook.cluster.causes.diagnosis import Diagnosis
+lazy from runbook.overview.changed_text import comparison_lines
+lazy from runbook.overview.status import ClusterStatus
+lazy from runbook.secrets import redact, redact_data
+lazy from runbook.site import Site
+lazy from runbook.site.rollout_secrets import register_secrets
+lazy from runbook.views.marks import MARKS
 
 SHOWN = 3
 """The causes that are printed in full. They fit on the first screen; each further one gets a line."""
@@ -40,11 +47,6 @@ def status(ctx: click.Context, site: Path, as_json: bool, without: tuple[str, ..
     Exit status 0 means that the cluster is healthy, 3 that it works with less than it should have, and 1 that a part
     does not work or was not seen.
     """
-    from runbook.overview.status import ClusterStatus
-    from runbook.secrets import redact, redact_data
-    from runbook.site import Site
-    from runbook.site.rollout_secrets import register_secrets
-
     loaded = Site.load(site)
     register_secrets(loaded)
     with telling_waits():
@@ -64,8 +66,6 @@ def status(ctx: click.Context, site: Path, as_json: bool, without: tuple[str, ..
 
 def _build_json_data(result: ClusterStatus) -> dict[str, Any]:
     """Return the status as `--json` prints it, before secrets are masked."""
-    from runbook.cluster.causes.diagnosis import Diagnosis
-
     return {
         "state": result.state,
         "site": result.site,
@@ -80,12 +80,6 @@ def _build_json_data(result: ClusterStatus) -> dict[str, Any]:
 
 def _print_parts(result: ClusterStatus) -> None:
     """Print a row for each part of the cluster: its mark, its name and its summary, with secrets masked."""
-    from rich.table import Table
-    from rich.text import Text
-
-    from runbook.secrets import redact
-    from runbook.views.marks import MARKS
-
     table = Table.grid(padding=(0, 2))
     for part in result.parts:
         mark = MARKS[part.state]
@@ -95,8 +89,6 @@ def _print_parts(result: ClusterStatus) -> None:
 
 def _explain_status(result: ClusterStatus) -> Iterator[str]:
     """Yield the lines below the table: causes, risks and differences; without a diagnosis, what was not seen."""
-    from runbook.cluster.causes import text
-
     diagnosis = result.diagnosis
     if diagnosis is None:  # a diagnosis has its own findings for these
         yield from (f"not seen: {reason}" for reason in result.not_seen[:SHOWN])
@@ -111,8 +103,6 @@ def _explain_status(result: ClusterStatus) -> Iterator[str]:
         yield ""
         yield from text.in_brief(further)
     if result.comparisons:
-        from runbook.overview.changed_text import comparison_lines
-
         yield ""
         yield from comparison_lines(result.comparisons)
     if not diagnosis.has_cause:

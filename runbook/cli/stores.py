@@ -5,16 +5,14 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 import click
 
 from runbook.cli.path_types import STORE_OR_SITE
 from runbook.errors import BackupError, ParameterError
-
-if TYPE_CHECKING:
-    from runbook.site import Site
-    from runbook.store import Backup, Store
+lazy from runbook.site import Site
+lazy from runbook.store import Backup, Identities, Store
+lazy from runbook.store.layout import BACKUP_NAME
 
 
 def _resolve_store(ctx: click.Context, _: click.Parameter, path: Path | None) -> Path | None:
@@ -26,8 +24,6 @@ def _resolve_store(ctx: click.Context, _: click.Parameter, path: Path | None) ->
         return path
     if not os.path.isfile(path) and path.suffix not in (".yml", ".yaml"):
         return path
-    from runbook.site import Site
-
     site = ctx.meta[__name__] = Site.load(path)
     if site.backups.store is None:
         hint = "set backups.store, or give the command the directory instead of the parameter file"
@@ -49,8 +45,6 @@ def named_site() -> Site | None:
 
 def open_store(directory: Path, identities: Sequence[Path] = ()) -> Store:
     """Return a store with these keys, by default with that of the `named_site`, if it is here. Raises BackupError."""
-    from runbook.store import Identities, Store
-
     site = named_site()
     if not identities and site and site.backups.identity and os.path.exists(site.backups.identity):
         identities = [site.backups.identity]
@@ -59,8 +53,6 @@ def open_store(directory: Path, identities: Sequence[Path] = ()) -> Store:
 
 def backups_in(store: Store) -> tuple[list[Backup], dict[str, BackupError]]:
     """Return a store's readable backups, and the error of each other one by name; with a `named_site`, only its own."""
-    from runbook.store.layout import BACKUP_NAME
-
     readable, damaged = store.backups()
     site = named_site()
     if site is None:

@@ -27,6 +27,9 @@ from runbook.errors import BackupError, ParameterError
 from runbook.records import notification, record
 from runbook.run.workspace.timers import alarm_request, saved_command
 from runbook.site import Site
+lazy from runbook.cluster.causes.thresholds import Thresholds
+lazy from runbook.operations.backup.saving import list_due_parts
+lazy from runbook.store import Store
 
 _RUNBOOK = (sys.executable, "-P", "-c", "from runbook.cli import main; main(prog_name='runbook')")
 _BACKUP = ("runbook", "backup", "make")
@@ -64,10 +67,6 @@ def missed_backup(site: Site, now: datetime) -> str:
 
     This has a notification of its own: that of the check is `drift` every day while any other finding stands.
     """
-    from runbook.cluster.causes.thresholds import Thresholds
-    from runbook.operations.backup.saving import list_due_parts
-    from runbook.store import Store
-
     hours = Thresholds.of({}).backup_hours
     claim = f"no backup of {site.name} in the last {hours:g} hours"
     if site.backups.store is None:

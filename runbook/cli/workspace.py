@@ -22,6 +22,13 @@ from runbook.cli.common import (
 )
 from runbook.cli.path_types import PATH_TEXT
 from runbook.cli.running import given_options
+lazy from runbook.engine.modes import Mode
+lazy from runbook.pages import start
+lazy from runbook.records import record
+lazy from runbook.run.workspace import installing, layout, server, timers
+lazy from runbook.run.workspace.state import StatusPanel
+lazy from runbook.site import Site
+lazy from runbook.site.ssh_config import read_config
 
 KNOWN_HOSTS = "~/.ssh/known_hosts"
 
@@ -58,11 +65,6 @@ def open(
     next. JupyterLab listens on 127.0.0.1 and requires the token in the printed address. Ctrl-C, or File > Shut Down,
     ends it and closes the record with its report.
     """
-    from runbook.engine.modes import Mode
-    from runbook.pages import start
-    from runbook.records import record
-    from runbook.run.workspace import server
-    from runbook.run.workspace.state import StatusPanel
 
     def status(site_file: Path) -> StatusPanel:
         click.echo("Reading the status of the cluster for the start page.", err=True)  # slow if a host hangs
@@ -124,9 +126,6 @@ def init(
     In a terminal, prompts for the hosts and their login if --hosts is missing. Without hosts it writes no parameter
     file: `runbook adopt` does that for a cluster that exists.
     """
-    from runbook.run.workspace import layout
-    from runbook.site.ssh_config import read_config
-
     if timers is not None:
         _write_timers(directory, timers, install, test_alarm)
         return
@@ -172,9 +171,6 @@ def _format_given_flags(names: Set[str]) -> str:
 
 def _write_timers(directory: Path, site_file: Path, install: bool, test_alarm: bool) -> None:
     """Write a site's systemd units and, with `install`, install and start them. Print the next step."""
-    from runbook.run.workspace import installing, timers
-    from runbook.site import Site
-
     if flags := _format_given_flags(
         click.get_current_context().params.keys() - {"directory", "timers", "install", "test_alarm"}
     ):

@@ -6,7 +6,10 @@ import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Self
+from typing import Self
+
+lazy import pandas as pd
+lazy from IPython.display import clear_output, display
 
 from runbook._util.concurrency import poll
 from runbook._util.paths import from_notebook
@@ -17,9 +20,7 @@ from runbook.fleet.history import FleetHistory
 from runbook.fleet.job import records_of
 from runbook.fleet.order import FleetOrder
 from runbook.records import attempts, files, record, verification
-
-if TYPE_CHECKING:
-    from runbook.views.tables import Table
+lazy from runbook.views.tables import Table
 
 
 @dataclass(frozen=True)
@@ -84,7 +85,6 @@ class FleetRun:
 
     def follow(self) -> Table:
         """Show `sites` in a notebook until the run ends, and return its last state."""
-        from IPython.display import clear_output, display
 
         def show(_: bool) -> None:
             clear_output(wait=True)
@@ -132,8 +132,4 @@ def _list_record_faults(directory: Path, sha256: str) -> Iterator[str]:
 
 
 def _build_count_table(rows: Sequence[tuple[object, ...]], columns: list[str], caption: str) -> Table:
-    import pandas as pd
-
-    from runbook.views.tables import Table
-
     return Table(pd.DataFrame(rows, columns=columns).astype({"count": "int64"}), caption)

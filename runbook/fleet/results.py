@@ -16,6 +16,7 @@ from runbook.records.coverage import Coverage
 from runbook.records.expected_gates import expected_approvals
 from runbook.records.history import History
 from runbook.records.section_history import describe_gate, expected_gates
+lazy from runbook.records import results
 
 NOT_STARTED, RUNNING, UNKNOWN, UNHEALTHY = "not started", "running", "unknown", "unhealthy"
 """The states of a site besides the outcomes of records. `unhealthy`: the run succeeded, but the cluster got worse."""
@@ -127,8 +128,6 @@ def _list_causes(history: History, directory: Path) -> Iterator[str]:
 
 def _read_finding_causes(directory: Path, section: str) -> list[str]:
     """Return the causes of the findings with which a section of an operation has reported its drift."""
-    from runbook.records import results  # imports pandas
-
     reported = results.of_last_attempt(journal.read(directory / journal.NAME))
     findings = (result for result in reported if (result["section"], result["kind"]) == (section, "findings"))
     return [row["cause"] for result in findings for row in result["rows"]]

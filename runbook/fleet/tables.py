@@ -6,7 +6,8 @@ import shlex
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+lazy import pandas as pd
 
 from runbook._util.wording import first, plural
 from runbook.fleet.continuing import ways_on
@@ -16,9 +17,7 @@ from runbook.fleet.order import QUESTIONS
 from runbook.fleet.results import LEFT_OUT, NOT_STARTED, RUNNING, UNHEALTHY, UNKNOWN
 from runbook.views import marks
 from runbook.views.marks import MARKS, PENDING, UNFINISHED, Mark, Tone
-
-if TYPE_CHECKING:
-    from runbook.views.tables import Table
+lazy from runbook.views.tables import Table
 
 COLUMNS = ("site", "wave", "outcome", "changed", "differing", "seconds", "worker", "details", "record")
 NAMED, MOST_CAUSES = 4, 20
@@ -75,9 +74,6 @@ def counts(history: FleetHistory) -> str:
 
 def of_sites(history: FleetHistory) -> Table:
     """Return the table with a row for each site. Its frame also has the name of each record that was fetched."""
-    import pandas as pd
-
-    from runbook.views.tables import Table
 
     def row(state: SiteState) -> tuple[object, ...]:
         result, time = state.result, seconds(state)

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self, cast
+from typing import Any, Self, cast
 
 from IPython.core.getipython import get_ipython
 from IPython.display import display
@@ -27,10 +27,8 @@ from runbook.run.notebooks import Notebook
 from runbook.run.open_chapter.opening import compare_with_given
 from runbook.run.resuming.scope import Scope
 from runbook.site.arguments import NOTEBOOK
-
-if TYPE_CHECKING:
-    from runbook.engine.hosts import Hosts, Steps
-    from runbook.site import HostParameters
+lazy from runbook.engine.hosts import Hosts, Steps
+lazy from runbook.site import HostParameters
 
 
 class Runbook(Readings):

@@ -8,7 +8,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Protocol, cast
+from typing import Any, Protocol, cast
+
+lazy import ipywidgets
 
 from runbook import events
 from runbook.engine.modes import Mode
@@ -24,9 +26,6 @@ from runbook.run.locks.lock import SiteLock
 from runbook.site import Site
 from runbook.site.arguments import NOTEBOOK
 from runbook.steps import api
-
-if TYPE_CHECKING:
-    import ipywidgets
 
 
 class Page(Protocol):

@@ -4,26 +4,22 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from importlib.resources import files
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 from markupsafe import Markup, escape
+lazy import pandas as pd
 
 from runbook._util.wording import size
 from runbook.pages.session import RUNNING
 from runbook.pages.texts import ENGLISH, PageTexts
 from runbook.views.marks import UNFINISHED, Mark, mark_of
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    import pandas as pd
-
-    from runbook.engine.gates.request import GateRequest
-    from runbook.engine.modes import Mode
-    from runbook.errors import RunbookError
-    from runbook.pages.session import ActionRun
-    from runbook.records.summary import Summary
-    from runbook.site import Site
+lazy from runbook.engine.gates.request import GateRequest
+lazy from runbook.engine.modes import Mode
+lazy from runbook.errors import RunbookError
+lazy from runbook.pages.session import ActionRun
+lazy from runbook.records.summary import Summary
+lazy from runbook.site import Site
 
 ROWS = 50
 """Maximum number of rows of evidence, lines of a diff, and actions in the log."""
@@ -137,8 +133,6 @@ def evidence(frame: pd.DataFrame | None, texts: PageTexts = ENGLISH) -> Markup:
     """Return the evidence at a gate as a table of at most ROWS rows, with bytes in a suitable unit."""
     if frame is None or frame.empty:
         return Markup()
-    import pandas as pd
-
     columns = [str(name) for name in frame.columns]
 
     def cell(name: str, value: Any) -> str:

@@ -26,6 +26,12 @@ from tornado.escape import url_unescape
 from tornado.httputil import HTTPHeaders, HTTPServerRequest
 from tornado.routing import Matcher, Rule
 from tornado.web import ErrorHandler, OutputTransform, RequestHandler
+lazy from jupyter_server import DEFAULT_STATIC_FILES_PATH
+lazy from jupyter_server.base.handlers import JupyterHandler
+lazy from jupyter_server.log import log_request
+lazy from traitlets.config import Config
+lazy from voila.app import Voila
+lazy from voila.voila_identity_provider import VoilaIdentityProvider
 
 from runbook import own
 from runbook._util import sockets
@@ -139,8 +145,6 @@ def _create_server(notebook: Path, prepared: NotebookNode, bind: str, port: int,
     """Return an unstarted Voilà server that runs the notebook `prepared` for everyone who opens its page. Also mask the
     token in this process's logs, and let SIGHUP end the server.
     """
-    from traitlets.config import Config
-    from voila.app import Voila
 
     class PageServer(Voila):  # type: ignore[misc]  # voila has no types
         """Voilà with additional rules, which are applied before its own."""
@@ -175,9 +179,6 @@ def _build_settings(
     notebook: Path, prepared: NotebookNode, bind: str, port: int, token: str
 ) -> dict[str, dict[str, Any]]:
     """Return the configuration of Voilà, by class name."""
-    from jupyter_server import DEFAULT_STATIC_FILES_PATH
-    from jupyter_server.log import log_request
-    from voila.voila_identity_provider import VoilaIdentityProvider
 
     def prelaunch(request: RequestHandler, notebook: NotebookNode, cwd: str) -> NotebookNode:
         """Return the notebook to run. Reading `xsrf_token` sets its cookie, which Voilà omits: without it the page
@@ -226,7 +227,6 @@ def _build_settings(
 
 def _build_routing_rules(bind: str) -> list[Rule]:
     """Return the routing rules: refuse foreign `Host:` headers and non-static template paths, and accept the token."""
-    from jupyter_server.base.handlers import JupyterHandler
 
     class ExchangeToken(JupyterHandler):
         """Exchange the token in the URL for a cookie, which JupyterHandler sets."""

@@ -6,17 +6,15 @@ import threading
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from runbook.engine.modes import Status
 from runbook.engine.results import StepResult
 from runbook.errors import RunbookError
 from runbook.pages.gate import PageGate
 from runbook.pages.workers import explained
-
-if TYPE_CHECKING:
-    from runbook.records.summary import Summary
-    from runbook.steps.api import ApiStep
+lazy from runbook.records.summary import Summary
+lazy from runbook.steps.api import ApiStep
 
 RUNNING = "running"
 """The status of an action that has not ended."""

@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from runbook._util.hashing import sha256
 from runbook._util.interactive import operator
@@ -34,9 +34,9 @@ from runbook.records.history import History
 from runbook.records.process import ProcessIdentity
 from runbook.records.record import RECORD, REPORT, SEAL
 from runbook.records.statement import PROVENANCE, STATEMENTS
-
-if TYPE_CHECKING:
-    from runbook.site import Site
+lazy from runbook._util.concurrency import poll
+lazy from runbook.records import report, signatures
+lazy from runbook.site import Site
 
 KERNELS_END = 10.0
 """Seconds to wait for the Jupyter kernels of a killed rollout."""
@@ -184,8 +184,6 @@ def _find_evidence_of_death(directory: Path, apart_from: ProcessIdentity | None 
 
 def _await_orphans(directory: Path) -> None:
     """If the last attempt's launcher has ended, print a note, and wait up to ORPHANS_END seconds for its kernels."""
-    from runbook._util.concurrency import poll  # imports asyncio, which the readers of records do not need
-
     by_attempt = _read_processes(directory)
     if not by_attempt:
         return
@@ -301,9 +299,6 @@ def _build_closing_files(
     directory: Path, history: History, text: bytes, note: Callable[[str], None]
 ) -> Mapping[Path, bytes]:
     """Return the content of each closing file, in the order of publication. `text`: the complete journal."""
-    # These import jinja2 and requests, which a starting kernel does not need.
-    from runbook.records import report, signatures
-
     page = report.render(directory, history).encode()
     hashes = {journal.NAME: sha256(text), REPORT: sha256(page)}
     others = {*viewing.list_own_files(directory)} - {RECORD, SEAL, *STATEMENTS, *hashes}

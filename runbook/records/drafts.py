@@ -15,6 +15,7 @@ from typing import Any
 
 from runbook.records import files
 from runbook.records.history import History
+lazy from runbook.records import banner, notebook_files
 
 DIRECTORY = "drafts"
 
@@ -41,8 +42,6 @@ def publish(directory: Path, history: History) -> None:
     """Write each draft of a record as a notebook with its banner, and remove the drafts. Raises RecordError."""
     if not (directory / DIRECTORY).is_dir():
         return
-    from runbook.records import banner, notebook_files  # a starting kernel does not need them
-
     for chapter in history.chapters:
         draft = locate(directory, chapter.started.get("notebook", ""), chapter.run)
         if chapter.notebook and (cells := _read_cells(draft)):

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import msgspec
+lazy from markupsafe import Markup
 
 from runbook._util.decoding import from_json
 from runbook._util.wording import first
@@ -22,6 +23,7 @@ from runbook.errors import RecordError
 from runbook.records import files, listing
 from runbook.records.journal import MALFORMED
 from runbook.records.listing import RecordRow
+lazy from runbook.records import templates
 
 INDEX = "index.html"
 BARS = 60
@@ -63,10 +65,6 @@ def write(outputs: Path) -> None:
 
 def render(closed: Sequence[RecordRow]) -> str:
     """Return the page for records in order of time."""
-    from markupsafe import Markup
-
-    from runbook.records import templates  # imports jinja2, which a list in the terminal does not need
-
     sites = sorted({row.site for row in closed})
     data = msgspec.json.encode(closed).decode().replace("<", "\\u003c")
     return templates.render(

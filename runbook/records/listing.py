@@ -19,6 +19,7 @@ from runbook.records import files, journal, record, record_json
 from runbook.records.history import History
 from runbook.records.journal import MALFORMED
 from runbook.records.record import RECORD, SEAL
+lazy from runbook.records.effect import NetEffect
 
 FINDINGS = "findings"
 """What a list shows for the outcome `drift` of an operation, such as the daily check."""
@@ -163,8 +164,6 @@ def _list_standing_changes(directory: Path, content: _ListedRecord) -> tuple[str
     steps = [step for section in sections for step in section.steps if step.status == Status.CHANGED]
     labels = [step.step for step in steps]
     if len({(step.host, subject_of_label(step.step)) for step in steps}) < len(steps):
-        from runbook.records.effect import NetEffect  # imports pydantic, which most lists do without
-
         with suppress(RecordError):  # `record verify` reports a damaged journal
             labels = [change.step.step for change in NetEffect.of(record.history_of(directory)).standing]
     return tuple(dict.fromkeys(labels))

@@ -15,12 +15,19 @@ import textwrap
 from collections.abc import Callable
 from datetime import UTC, datetime
 from pathlib import Path
+lazy from email.message import EmailMessage
 
 from runbook._util import notify_syntax
 from runbook._util.interactive import operator
 from runbook._util.notify_syntax import MAILTO
 from runbook.engine.outcomes import Outcome
 from runbook.errors import ParameterError, RecordError
+lazy from runbook.records import journal, record
+lazy from runbook.records.briefing import news
+lazy from runbook.records.briefing.shown import ShownRecord
+lazy from runbook.records.briefing.whole import briefing
+lazy from runbook.site import settings
+lazy from runbook.views.lines import plain
 
 VARIABLE = "RUNBOOK_NOTIFY"
 """Environment variable with a command, as for `--notify`, which takes precedence."""
@@ -48,8 +55,6 @@ def send(directory: Path, outcome: str, note: Callable[[str], None], of_site: st
 
     `of_site` is the command in the parameters of the site. `note` is called if the command fails.
     """
-    from runbook.site import settings
-
     try:
         command = settings.environment().get(VARIABLE) or of_site or settings.load().notify
         problem = _deliver_notification(command, directory.absolute(), outcome) if command else None
@@ -85,8 +90,6 @@ def _deliver_notification(command: str, directory: Path, outcome: str) -> str | 
 
 def _build_mail(addresses: str, directory: Path, outcome: str) -> bytes:
     """Return the mail about a record: the first headline in the subject, and its briefing in the body."""
-    from email.message import EmailMessage
-
     summary = json.loads((directory / "record.json").read_bytes())
     lines = [f"{name}: {summary[name]}" for name in ("mode", "operator", "started", "stopped") if summary.get(name)]
     subject = f"runbook: {summary.get('site')}: {outcome}"
@@ -108,12 +111,6 @@ def _build_mail(addresses: str, directory: Path, outcome: str) -> bytes:
 
 def _read_record(directory: Path) -> tuple[list[str], list[str]]:
     """Return a record's headlines and briefing. If it is unreadable, return the error instead, so the alarm is sent."""
-    from runbook.records import journal, record
-    from runbook.records.briefing import news
-    from runbook.records.briefing.shown import ShownRecord
-    from runbook.records.briefing.whole import briefing
-    from runbook.views.lines import plain
-
     try:
         shown = ShownRecord(directory, record.history_of(directory))
         return news.headlines(shown), plain(briefing(shown), shown.width)

@@ -16,7 +16,7 @@ import subprocess
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from runbook import __version__
 from runbook._util.interactive import operator
@@ -28,9 +28,8 @@ from runbook.records import files, journal
 from runbook.records.history import History
 from runbook.records.journal import MALFORMED, Entry, Journal
 from runbook.records.process import ProcessIdentity
-
-if TYPE_CHECKING:
-    from runbook.site import Site
+lazy from runbook.secrets import redact_data
+lazy from runbook.site import Site
 
 VARIABLE = RECORD_VARIABLE
 FORMAT = 9
@@ -60,8 +59,6 @@ def begin(
 
     Raises RecordError if the directory exists or cannot be created, or the journal cannot be written.
     """
-    from runbook.secrets import redact_data  # imports pydantic, which the readers of records do not need
-
     directory = outputs / (name or new_name(site.name))
     try:
         make_private_directory(directory)

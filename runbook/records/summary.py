@@ -8,9 +8,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 lazy import pandas as pd
+lazy from rich.table import Table
+lazy from rich.text import Text
 
 from runbook._util.wording import chapter_heading
 from runbook.engine import outcomes
@@ -27,9 +29,6 @@ from runbook.records.section_history import SectionHistory, describe_active_chec
 from runbook.views.cells import to_typed
 from runbook.views.marks import MARKS
 from runbook.views.table_html import STYLE
-
-if TYPE_CHECKING:
-    from rich.table import Table
 
 
 @dataclass(frozen=True, repr=False)
@@ -111,9 +110,6 @@ class Summary:
 
     def __rich__(self) -> Table:
         """Return the table of sections for a terminal, coloured by outcome, with `remarks` below it."""
-        from rich.table import Table
-        from rich.text import Text
-
         table = Table(
             *self.COLUMNS, title=self.heading, caption=Text("\n".join(self.remarks())), caption_justify="left"
         )

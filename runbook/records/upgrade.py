@@ -13,6 +13,7 @@ from functools import cache
 from typing import Protocol
 
 from runbook.records.journal import Entry
+lazy from runbook.engine.choices import BACKUP, of_step
 
 
 @dataclass(frozen=True)
@@ -117,8 +118,6 @@ def _add_offered_chapters(entry: Entry) -> Entry:
 
 def _parse_choice(entry: Entry, operation: str | None) -> Iterator[Entry]:
     """Yield the entry `chosen` for a backup or a package's version that only a sentence names."""
-    from runbook.engine.choices import BACKUP, of_step  # it loads pydantic, which a list of records does not need
-
     chosen = {"event": "chosen", "time": entry["time"]}
     if entry["event"] == "note" and operation and (backup := _CHOSEN_BACKUP.fullmatch(entry["text"])):
         yield chosen | {"chapter": operation, "name": BACKUP, "value": backup[1]}

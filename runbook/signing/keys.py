@@ -10,7 +10,7 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass
 from functools import cached_property, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
@@ -20,12 +20,10 @@ from cryptography.hazmat.primitives.serialization import (
     load_ssh_private_key,
     load_ssh_public_key,
 )
+lazy import paramiko
 
 from runbook._util.paths import read_regular
 from runbook.errors import SigningError
-
-if TYPE_CHECKING:
-    from paramiko import Agent
 
 TYPE = "ssh-ed25519"
 AGENT = "agent"
@@ -145,19 +143,15 @@ def _select_agent_key(requested: str) -> SigningKey:
 
 
 @contextmanager
-def _connect_to_agent() -> Iterator[Agent]:
+def _connect_to_agent() -> Iterator[paramiko.Agent]:
     """Connect to ssh-agent. paramiko's constructor asks for the keys, and leaves the socket open if that fails."""
-    from paramiko import Agent
-
-    with closing(Agent.__new__(Agent)) as agent:
-        Agent.__init__(agent)
+    with closing(paramiko.Agent.__new__(paramiko.Agent)) as agent:
+        paramiko.Agent.__init__(agent)
         yield agent
 
 
 def _list_agent_keys() -> list[SigningKey]:
     """Return the Ed25519 keys in ssh-agent; none if no agent runs."""
-    import paramiko  # only for ssh-agent: a starting kernel does not need it
-
     try:
         with _connect_to_agent() as agent:
             texts = [f"{TYPE} {key.get_base64()}" for key in agent.get_keys() if key.get_name() == TYPE]
@@ -168,8 +162,6 @@ def _list_agent_keys() -> list[SigningKey]:
 
 def _sign_by_agent(public: SshPublicKey, data: bytes) -> bytes:
     """Return ssh-agent's raw signature of `data` with this key. Raises SigningError."""
-    import paramiko
-
     try:
         with _connect_to_agent() as agent:
             (key,) = (key for key in agent.get_keys() if public.text == f"{TYPE} {key.get_base64()}")

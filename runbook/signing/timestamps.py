@@ -8,6 +8,9 @@ import subprocess
 from datetime import UTC, datetime
 from pathlib import Path
 
+lazy import requests
+lazy import urllib3
+
 from runbook._util.hashing import sha256
 from runbook.errors import SigningError
 
@@ -28,9 +31,6 @@ def request(url: str, data: bytes) -> bytes:
     Only the SHA-256 of the data is sent. Raises SigningError if the authority does not grant a timestamp, or if
     the timestamp is not for this request (RFC 3161, 2.2).
     """
-    import requests  # few records get a timestamp
-    import urllib3
-
     query = _run_openssl_ts("-query", "-digest", sha256(data), "-sha256", "-cert")
     headers = {"Content-Type": "application/timestamp-query"}
     try:

@@ -20,6 +20,12 @@ from runbook.site.app_files import is_pod_definition, paths_of, resolved
 from runbook.site.limits import LARGEST_JSON_FILE
 from runbook.site.source import Location, ParameterFile, read_text
 from runbook.site.values import APP_ID_HINT, is_app_id
+lazy from runbook.cluster.cluster import Cluster
+lazy from runbook.engine.hosts import Hosts
+lazy from runbook.services.marathon.questions import defined_apps, defined_pods, group_dependencies, listed_tasks
+lazy from runbook.services.mesos.questions import leader_state
+lazy from runbook.services.registry.client import Registry
+lazy from runbook.store import Identities, Store
 
 _MEMBERS = ("apps", "groups", "pods")
 _BACKUP_ENTRY = "apps/apps.json"
@@ -214,8 +220,6 @@ def _read_files(paths: Sequence[Path], without: Path | None) -> SourceContent:
 
 def _read_backup(path: Path, identities: Sequence[Path]) -> SourceContent:
     """Return the apps of a backup, or of the last one in a store. Notes name the pods, which a backup lacks."""
-    from runbook.store import Identities, Store
-
     is_store = (path / "store.json").is_file()
     store = Store.open(path if is_store else path.absolute().parent.parent, Identities.of(identities))
     backup = store.find("last", parts=["apps"]) if is_store else store.backup(path.absolute().name)
@@ -237,9 +241,6 @@ def of_site(site: Site) -> SourceContent:
 
     Details that cannot be read become `notes`. Raises ParameterError and ServiceError.
     """
-    from runbook.cluster.cluster import Cluster
-    from runbook.services.marathon.questions import defined_apps, defined_pods, group_dependencies, listed_tasks
-
     if not site.having("marathon"):
         raise ParameterError.of(site.file, "hosts", "no host has the role marathon", _EXAMPLE)
     site.missing_secrets()  # resolves all secrets, so that they are recognised in the definitions
@@ -282,17 +283,12 @@ def _add_cluster(
 
 def _add_slave_attributes(site: Site, content: SourceContent) -> None:
     """Ask the Mesos masters for each slave's attributes and hostname, and add them to `content.slaves`."""
-    from runbook.cluster.cluster import Cluster
-    from runbook.services.mesos.questions import leader_state
-
     slaves = leader_state(Cluster(site)).slaves
     content.slaves.extend({**slave.attribute_texts, "hostname": slave.hostname} for slave in slaves)
 
 
 def _add_image_digests(site: Site, content: SourceContent) -> None:
     """Ask the site's registry for the digests of the apps' images; add each to `content`, or a note if missing."""
-    from runbook.services.registry.client import Registry
-
     prefix = f"{site.registry_address}/"
     images = sorted({image for item in content.workloads for image in _list_images(item.root.value)})
     if own := [image for image in images if image.startswith(prefix) and "@" not in image]:
@@ -311,8 +307,6 @@ def _add_image_digests(site: Site, content: SourceContent) -> None:
 
 def _add_image_settings(site: Site, content: SourceContent) -> None:
     """Add WORKDIR, USER, EXPOSE and VOLUME from the site's registry to `content.images`, replacing the slaves'."""
-    from runbook.services.registry.client import Registry
-
     prefix = f"{site.registry_address}/"
     images = {
         image for item in content.workloads for image in _list_images(item.root.value) if image.startswith(prefix)
@@ -337,8 +331,6 @@ def _add_image_settings(site: Site, content: SourceContent) -> None:
 
 def _add_task_sockets(site: Site, content: SourceContent) -> None:
     """Add the listening ports and the image settings of the running tasks, read over SSH, to `content`."""
-    from runbook.engine.hosts import Hosts
-
     running = [(item, task) for item in content.workloads for task in _select_current_tasks(item.root.value)]
     if not running:
         return

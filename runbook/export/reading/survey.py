@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
 
 from runbook.export.model import ImageFacts, TaskSockets
 from runbook.hosts.facts import FactUnknown, Found, HostFacts, Unknown
@@ -14,9 +13,7 @@ from runbook.hosts.facts.images import InspectedImage
 from runbook.hosts.facts.listeners import ListeningSockets
 from runbook.hosts.facts.processes import TASK_ID, Environments, Processes
 from runbook.hosts.facts.system import ReaderId
-
-if TYPE_CHECKING:
-    from runbook.engine.hosts import Hosts
+lazy from runbook.engine.hosts import Hosts
 
 _LOOPBACK = re.compile(r"\[?(?:(?:::ffff:)?127\.|::1\]?$)")
 _EXECUTORS = ("mesos-executor", "mesos-docker-ex", "mesos-default-e", "mesos-health-ch", "mesos-logrotate")

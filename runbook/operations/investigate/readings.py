@@ -6,7 +6,9 @@ import difflib
 import time
 from collections.abc import Callable, Collection, Mapping
 from functools import wraps
-from typing import TYPE_CHECKING, Concatenate, cast
+from typing import Concatenate, cast
+
+lazy import pandas as pd
 
 from runbook._util.stdio import print_note
 from runbook._util.wording import first, plural, size
@@ -16,14 +18,15 @@ from runbook.run.chapter import Chapter
 from runbook.run.open_chapter.calls import read_once
 from runbook.secrets import mask
 from runbook.site.arguments import NOTEBOOK
-
-if TYPE_CHECKING:
-    import pandas as pd
-
-    from runbook.cluster.cluster import Cluster
-    from runbook.hosts.facts import HostFacts
-    from runbook.operations.investigate.task_log import TaskLog
-    from runbook.services.marathon.task_history import KnownTask
+lazy from runbook.cluster.cluster import Cluster
+lazy from runbook.hosts.facts import HostFacts, Unknown
+lazy from runbook.hosts.facts.cache import cache
+lazy from runbook.operations.investigate.frames import Sample, tabulate_disks, tabulate_tasks, tabulate_usage
+lazy from runbook.operations.investigate.task_log import TaskLog
+lazy from runbook.services.marathon.questions import known_tasks, listed_apps, read_task_log
+lazy from runbook.services.marathon.task_history import KnownTask
+lazy from runbook.services.mesos.questions import slave_statistics
+lazy from runbook.services.platform.questions import host_disks
 
 STREAMS = ("stdout", "stderr")
 SAMPLING = 1.0
@@ -63,8 +66,6 @@ class Readings(Chapter):
 
         Mesos 0.28 keeps no `reason` or `message`: there, only the last failure of each app has them.
         """
-        from runbook.operations.investigate.frames import tabulate_tasks
-
         tasks, silent = self._find_tasks(self._begin_reading(), app, host)
         return _name_silent(tabulate_tasks(tasks, time.time()), silent, "tasks or their details may be missing")
 
@@ -76,9 +77,6 @@ class Readings(Chapter):
 
         `cpus` is measured over a second or more. The limits include 32 MB and 0.1 CPUs for Mesos' executor.
         """
-        from runbook.operations.investigate.frames import Sample, tabulate_usage
-        from runbook.services.mesos.questions import slave_statistics
-
         tasks, silent = self._find_tasks(self._begin_reading(), app, host, only_live=True)
         hosts = {task.host for task in tasks}
         silent |= dict.fromkeys(hosts - set(self._list_slaves("")), "it is no slave of the parameter file")
@@ -105,10 +103,6 @@ class Readings(Chapter):
         return self._read_disks(self._list_hosts(host))
 
     def _read_disks(self, names: Collection[str]) -> pd.DataFrame:
-        from runbook.hosts.facts import Unknown
-        from runbook.operations.investigate.frames import tabulate_disks
-        from runbook.services.platform.questions import host_disks
-
         hosts = host_disks(self._begin_reading(), *names)
         silent = {}
         for name, disks in hosts.items():
@@ -133,8 +127,6 @@ class Readings(Chapter):
         hint = "pass one value of the column `task` of tasks()"
         if not isinstance(task, str) or not task:
             raise ParameterError.of(NOTEBOOK, "task", f"expected the id of a task, got {task!r:.60}", hint)
-        from runbook.services.marathon.questions import known_tasks
-
         cluster = self._begin_reading()
         for slaves in ((), self._list_slaves("")):  # the leader knows most tasks
             tasks, silent = known_tasks(cluster, *slaves)
@@ -148,9 +140,6 @@ class Readings(Chapter):
     def _read_log(
         self, cluster: Cluster, task: KnownTask, stream: str, kb: int, facts: HostFacts | None = None
     ) -> TaskLog:
-        from runbook.operations.investigate.task_log import TaskLog
-        from runbook.services.marathon.questions import read_task_log
-
         self.site.missing_secrets()  # resolves all secrets, so that they are masked
         lines, length = read_task_log(cluster, task, stream, kb * 1024, facts)
         extent = f"the last {plural(len(lines), 'line')} of {size(length)}" if length > kb * 1024 else size(length)
@@ -158,9 +147,6 @@ class Readings(Chapter):
 
     def _begin_reading(self) -> Cluster:
         """Empty the cache of facts, and return a new reading."""
-        from runbook.cluster.cluster import Cluster
-        from runbook.hosts.facts.cache import cache
-
         cache.close()
         return Cluster(self.site, self.hosts().whole_site())
 
@@ -179,8 +165,6 @@ class Readings(Chapter):
         self, cluster: Cluster, app: str, host: str, *, only_live: bool = False
     ) -> tuple[list[KnownTask], dict[str, str]]:
         """Return the tasks of an app on a host, and the error of whatever did not answer. Raises ParameterError."""
-        from runbook.services.marathon.questions import known_tasks, listed_apps
-
         slaves = self._list_slaves(host)
         if not isinstance(app, str):
             raise _build_unknown_error("app", app, ())

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy import ipywidgets
 
 from runbook.cluster.cluster import Cluster
 from runbook.pages.chapter import PageChapter
@@ -12,11 +14,9 @@ from runbook.run.chapter import Chapter
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.questions import read_task_log
 from runbook.steps.api import ApiStep
-
-if TYPE_CHECKING:
-    import ipywidgets
-
-    from runbook.services.marathon.task_history import KnownTask
+lazy from runbook.pages.board.labels import Labels
+lazy from runbook.pages.board.page import BoardPage
+lazy from runbook.services.marathon.task_history import KnownTask
 
 
 class ClusterBoard(PageChapter):
@@ -35,9 +35,6 @@ class ClusterBoard(PageChapter):
         Raises ParameterError for another language.
         """
         if self._page is None:
-            from runbook.pages.board.labels import Labels
-            from runbook.pages.board.page import BoardPage
-
             labels = Labels(language)
             self._page = BoardPage(
                 self.session, self.site, self.mode, self.directory, self.end, self._read_output, labels

@@ -17,6 +17,8 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.mesos.client import masters_of
 from runbook.services.zookeeper.questions import monitored_members
 from runbook.site import Role, Site
+lazy from runbook.engine.hosts import Hosts
+lazy from runbook.services.registry.client import Registry
 
 Changed = Callable[[Source[Any]], None]
 
@@ -62,8 +64,6 @@ def sources_of(site: Site, changed: Changed, only: Collection[str] = ()) -> Sour
 
 def _create_containers_source(site: Site, changed: Changed) -> Source[Any]:
     """Return a source, not yet started, that lists the containers of the Docker hosts over SSH every 15 seconds."""
-    from runbook.engine.hosts import Hosts
-
     hosts = Hosts.of(site, "docker")
     return Source(
         "containers", lambda publish: publish(readers.docker_containers(hosts)), 15.0, changed, release=hosts.close
@@ -72,7 +72,6 @@ def _create_containers_source(site: Site, changed: Changed) -> Source[Any]:
 
 def _create_registry_source(site: Site, changed: Changed) -> Source[Any]:
     """Return a source, not yet started, that reads the registry's repositories every two minutes, and probes it."""
-    from runbook.services.registry.client import Registry
 
     def read(publish: Callable[[Any], None]) -> None:
         with Registry.of(site) as registry:  # its secrets are resolved here: without them, only this source fails

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from runbook._util.wording import duration
 from runbook.cluster.causes import ExaminedCluster
@@ -35,10 +35,10 @@ from runbook.services.mesos.client import Masters
 from runbook.services.mesos.host_names import names_of_slaves
 from runbook.services.mesos.questions import election
 from runbook.site import Site
-
-if TYPE_CHECKING:
-    from runbook.engine.hosts import Hosts
-    from runbook.services.registry.client import Registry
+lazy from runbook.engine.hosts import Hosts
+lazy from runbook.services.docker.client import container_records, containers_on, problems
+lazy from runbook.services.marathon.instances.checks import views_of
+lazy from runbook.services.registry.client import Registry
 
 EVENTS = 500
 """Number of events that are kept."""
@@ -74,8 +74,6 @@ def marathon_state(
 
     With `site`, the leader is recognised under any name.
     """
-    from runbook.services.marathon.instances.checks import views_of
-
     apps, queue = marathon.apps_with_tasks(), marathon.queue()
     waiting = list(_explain_queue(marathon, queue, mesos())) if queue else []
     views = views_of(site, marathon) if site else marathon.views()
@@ -149,8 +147,6 @@ def event_of(content: Mapping[str, Any]) -> MarathonEvent:
 
 def docker_containers(hosts: Hosts) -> Containers:
     """Ask each host over SSH, and return the running containers and the errors of the hosts that failed."""
-    from runbook.services.docker.client import container_records, containers_on, problems
-
     answers = hosts.examine(containers_on)
     unreachable = (host for host, answer in answers.items() if isinstance(answer, Unknown) and answer.unreachable)
     return Containers(container_records(answers), problems(answers), frozenset(unreachable))

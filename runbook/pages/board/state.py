@@ -4,17 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from runbook.errors import RunbookError
 from runbook.overview.daemon_states import slave_state
 from runbook.services.marathon.client import InstanceView
 from runbook.services.mesos.election import Election, MasterView
 from runbook.services.mesos.model import ClusterState, SlaveRecord
-
-if TYPE_CHECKING:
-    from runbook.services.docker.client import ContainerRecord
-
+lazy from runbook.services.docker.client import ContainerRecord
 
 # Mesos
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy import ipywidgets
 
 from runbook.engine.modes import Mode
 from runbook.pages.chapter import PageChapter
@@ -12,9 +14,7 @@ from runbook.services.registry.client import Registry
 from runbook.services.registry.tags import DeleteImage, TagImage
 from runbook.site import Site
 from runbook.steps.api import ApiStep
-
-if TYPE_CHECKING:
-    import ipywidgets
+lazy from runbook.pages.console.page import ConsolePage
 
 
 class RegistryConsole(PageChapter):
@@ -31,8 +31,6 @@ class RegistryConsole(PageChapter):
     def show(self) -> ipywidgets.Widget:
         """Return the page as a widget. Several cells can show it."""
         if self._page is None:
-            from runbook.pages.console.page import ConsolePage
-
             self._page = ConsolePage(self.session, self.registry, self.site, self.mode, self.directory, self.end)
         return self._page.widget
 

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING
 
 from markupsafe import Markup
 
 from runbook._util.wording import first, plural, size
 from runbook.pages.markup import definitions, error, mono, quiet, section, table
-
-if TYPE_CHECKING:
-    from runbook.pages.console.repository import RepositoryContent, SharedLayer
-    from runbook.pages.console.search import CatalogState
+lazy from runbook.pages.console.repository import RepositoryContent, SharedLayer
+lazy from runbook.pages.console.search import CatalogState
 
 DIGITS = 12
 """Hexadecimal digits of a shortened digest, as in Docker."""

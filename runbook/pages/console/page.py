@@ -31,6 +31,7 @@ from runbook.services.registry.names import repository_name, tag_name
 from runbook.services.registry.tags import DeleteImage, TagImage
 from runbook.site import Site
 from runbook.steps.api import ApiStep
+lazy from runbook.services.registry.garbage import CollectGarbage
 
 DEBOUNCE = 0.25
 """Seconds without a key press after which a search begins."""
@@ -305,8 +306,6 @@ class ConsolePage:
             self._start_action(TagImage(self._content.name, self._tag, repository, tag))
 
     def _on_collect(self) -> None:
-        from runbook.services.registry.garbage import CollectGarbage  # imports SSH, which would delay the page
-
         self._start_action(CollectGarbage(self._untagged.value))
 
     def _start_action(self, step: ApiStep[Any, Any]) -> None:

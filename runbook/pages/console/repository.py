@@ -6,15 +6,12 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 from runbook.errors import RunbookError
 from runbook.pages.console.search import newest_first
 from runbook.pages.workers import CancelToken, Throttle
-
-if TYPE_CHECKING:
-    from runbook.services.registry.client import Registry
-    from runbook.services.registry.manifests import ImageConfig, Manifest
+lazy from runbook.services.registry.client import Registry
+lazy from runbook.services.registry.manifests import ImageConfig, Manifest
 
 COMPARED = 200
 """Maximum number of tags whose manifests are read to find shared layers. (Deleting an image reads all manifests.)"""

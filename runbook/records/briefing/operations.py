@@ -2,6 +2,8 @@
 
 from collections.abc import Iterable, Iterator
 
+lazy import pandas as pd
+
 from runbook.records.briefing import changes, findings, news
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.journal import Entry
@@ -54,8 +56,6 @@ def _format_result(record: ShownRecord, result: Entry) -> Iterator[Line]:
     """Yield the title and the table of a section's result. A table that a gate also shows needs `--verbose`."""
     yield Line(": ".join(filter(None, [f"{result['section']} {result['title']}", result["caption"]])), style="bold")
     if result.get("rows") and (record.verbose or not _is_in_a_gate(record, result["rows"])):
-        import pandas as pd  # slow, and most briefings have no table
-
         columns = [name for name in dict.fromkeys(result["columns"]) if name not in result.get("hidden", ())]
         frame = pd.DataFrame(result["rows"], columns=columns, dtype=object)
         for text in folded(frame, record.width - 2).splitlines():

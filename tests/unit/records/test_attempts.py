@@ -318,7 +318,7 @@ def test_resume_waits_while_an_orphaned_kernel_lives(
             monkeypatch.setattr(ProcessIdentity, "ended", lambda process: "it ended")
         return ask()
 
-    monkeypatch.setattr(concurrency, "poll", end_kernel)
+    monkeypatch.setattr(closing, "poll", end_kernel)
     with pytest.raises(RecordError, match="may still be running") if stage == "hung" else nullcontext():
         assert closing.resumable(directory).outcome is Outcome.DIED
     assert f"process {here.pid}" in capsys.readouterr().err
@@ -336,5 +336,5 @@ def test_resume_waits_for_the_kernel_that_is_closing_the_record(
         closing.close_abandoned(directory)
         return poll(*arguments, **options)
 
-    monkeypatch.setattr(concurrency, "poll", close_meanwhile)
+    monkeypatch.setattr(closing, "poll", close_meanwhile)
     assert closing.resumable(directory).outcome is Outcome.DIED

@@ -235,7 +235,7 @@ def test_the_command_prints_json_and_writes_the_file(
     cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     adoption, file = cluster.adopt(), tmp_path / "test.yml"
-    monkeypatch.setattr("runbook.operations.adopt.adopt", lambda *_: replace(adoption, files={file: adoption.text}))
+    monkeypatch.setattr("runbook.cli.adopt.read", lambda *_: replace(adoption, files={file: adoption.text}))
     result = CliRunner().invoke(main, ["adopt", IPS[0], "--ssh-config", "none", "--to", str(file), "--json"])
     data = json.loads(result.stdout)
     assert (result.exit_code, data["files"], file.read_text()) == (0, [str(file)], adoption.text)
