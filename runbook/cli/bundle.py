@@ -60,7 +60,6 @@ def _warn_of_missing_items(contents: BundleContents) -> None:
 
 
 def _build_json_data(contents: BundleContents, signature: str) -> dict[str, object]:
-    """Return what `--json` prints of every bundle."""
     return {
         "bundle": contents.id,
         "backup": contents.backup,

@@ -212,7 +212,6 @@ def flag_of(parameter: click.Parameter) -> str:
 
 
 def mode_option(help: str, *modes: str) -> Decorator:
-    """Return the option `--mode` of a command that supports `plan` and other modes."""
     return click.option("--mode", type=click.Choice(["plan", *modes]), default="plan", show_default=True, help=help)
 
 

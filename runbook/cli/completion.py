@@ -10,13 +10,11 @@ lazy from runbook.site import GATES
 
 
 def operations(ctx: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
-    """Offer the names of the operations."""
     paths = (Path(ctx.params.get("notebooks") or upwards("notebooks")) / "operations").glob("*.ipynb")
     return _filter_by_prefix((path.stem for path in paths if not _is_page(path)), begun)
 
 
 def gates(ctx: click.Context, parameter: click.Parameter, begun: str) -> list[str]:
-    """Offer the gates of the runbook."""
     return _filter_by_prefix(GATES, begun)
 
 

@@ -294,7 +294,6 @@ def _build_order(ctx: click.Context, given: Mapping[str, Any], options: Mapping[
 
 
 def _print_run(history: FleetHistory, directory: Path, *, as_json: bool) -> None:
-    """Print a fleet run as JSON, or as the table of its sites and the closing lines."""
     if as_json:
         click.echo(json.dumps({"record": str(directory), **record.summary(history)}, indent=2))
         return

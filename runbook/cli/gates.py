@@ -31,7 +31,6 @@ _OPTIONS = (
 
 
 def gate_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Add the options to a command."""
     return combined(*_OPTIONS)(command)
 
 

@@ -13,7 +13,6 @@ lazy from runbook.pages.console.served import CONSOLE
 
 
 def _add_page_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Add the argument and the options that all pages have."""
     for decorate in (
         reason_option,
         mode_option("plan shows what an action would do; apply asks and does it.", "apply"),

@@ -102,7 +102,6 @@ def _print_verification(result: Verification, is_signed: bool, signatures: Seque
 
 
 def _build_verification_data(result: Verification, is_signed: bool, signatures: Sequence[str]) -> dict[str, object]:
-    """Return a record's verification as `--json` prints it."""
     return {
         "record": result.directory,
         "intact": result.ok,

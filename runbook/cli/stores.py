@@ -62,6 +62,5 @@ def backups_in(store: Store) -> tuple[list[Backup], dict[str, BackupError]]:
 
 
 def site_name() -> str | None:
-    """Return the name of the `named_site`."""
     site = named_site()
     return site.name if site else None

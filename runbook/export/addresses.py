@@ -23,7 +23,6 @@ class Mention:
 
     @property
     def address(self) -> str:
-        """The address as it is written."""
         return f"{self.host}:{self.number}" if self.number else self.host
 
     @property

@@ -182,7 +182,6 @@ def _report_replacement(client: PlannedApp, mention: Mention, book: AddressBook)
 
 
 def _is_name_of(server: PlannedApp, host: str) -> bool:
-    """Return whether `host` is one of the new DNS names of `server`."""
     name, _, domain = host.partition(".")
     is_local = domain in ("", server.namespace) or domain.startswith(f"{server.namespace}.svc")
     return is_local and name in (server.name, f"{server.name}-tasks", *server.reach.destinations)

@@ -79,7 +79,6 @@ class MovedVolume:
 
     @property
     def is_written(self) -> bool:
-        """Whether the app may write to it."""
         return not all(mount.read_only for mount in (*self.mounts, *self.inner))
 
     @property
@@ -89,7 +88,6 @@ class MovedVolume:
 
     @property
     def is_on_host(self) -> bool:
-        """Whether it is a path on the host."""
         return self.mounts[0].kind == "host"
 
     @property

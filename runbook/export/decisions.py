@@ -160,7 +160,6 @@ class Decisions(Parameters):
     apps: dict[str, AppDecisions | None] = Field(default_factory=dict)
 
     def own(self, id: str) -> AppDecisions:
-        """Return the decisions that are written under the id of an app."""
         return self.apps.get(id) or _UNDECIDED
 
     def of(self, id: str) -> AppDecisions:

@@ -113,7 +113,6 @@ class Ledger:
 
     @property
     def root(self) -> Cursor:
-        """A cursor at the top of the definition."""
         return Cursor(self, (), self.data)
 
     @property

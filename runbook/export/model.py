@@ -136,7 +136,6 @@ class TaskSockets:
     on_loopback: frozenset[int] = frozenset()
 
     def listens_on(self, index: int) -> bool:
-        """Whether it listens on the assigned port with this index."""
         return index < len(self.assigned) and any(number == self.assigned[index] for number, _ in self.reachable)
 
 
@@ -298,7 +297,6 @@ class Deployable:
 
     @property
     def ports(self) -> list[AppPort]:
-        """The ports of all containers."""
         return [port for container in self.containers for port in container.ports]
 
 

@@ -120,7 +120,6 @@ class ExportPlan:
 
     @property
     def namespaces(self) -> list[str]:
-        """The namespaces that the written files use."""
         apps = [app for app in self.apps if app.is_written or app.stays]
         names = {app.namespace for app in apps}
         if self.decisions.gateway_class:

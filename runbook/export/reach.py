@@ -157,7 +157,6 @@ class Reach:
     further: list[AddressChange] = field(default_factory=list)
 
     def by(self, *kinds: Via) -> list[Way]:
-        """Return the ways of some kinds."""
         return [way for way in self.ways if way.via in kinds]
 
     def keep_only(self, ports: Sequence[AppPort]) -> None:

@@ -35,7 +35,6 @@ def command_line(container: Executable) -> tuple[list[Pieces], list[Pieces], lis
 
 
 def secrets_in(*texts: Pieces) -> list[SecretKey]:
-    """Return the secrets that were cut from some texts."""
     return [piece for text in texts for piece in text if isinstance(piece, SecretKey)]
 
 
@@ -58,7 +57,6 @@ def script(text: Pieces, at: Cursor) -> str:
 
 
 def _is_next_word_a_script(words: Sequence[Pieces]) -> bool:
-    """Return whether these words name a shell and end with its `-c` option."""
     texts = [str(word[0]) for word in words]
     has_shell = any(posixpath.basename(text) in _SHELLS for text in texts)
     return has_shell and bool(re.fullmatch("-[a-z]*c[a-z]*", texts[-1]))

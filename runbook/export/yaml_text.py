@@ -32,7 +32,6 @@ def scalar(text: str) -> str:
 
 
 def _escape_character(char: str) -> str:
-    """Return a character as it is written inside a double-quoted YAML string."""
     if char in '"\\':
         return f"\\{char}"
     return char if char.isprintable() else char.encode("unicode_escape").decode()

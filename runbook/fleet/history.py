@@ -160,7 +160,6 @@ class FleetHistory:
 
     @property
     def included(self) -> list[SiteState]:
-        """The sites that are not left out."""
         return [state for state in self.states.values() if not state.is_left_out]
 
     @property

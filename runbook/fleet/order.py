@@ -37,7 +37,6 @@ class FleetOrder(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def operation(self) -> str | None:
-        """The name of the operation that each site runs, if any."""
         return self.options.get("operation")
 
     @property
@@ -51,13 +50,10 @@ class FleetOrder(msgspec.Struct, frozen=True, kw_only=True):
         return f"{self.operation} ({self.mode})" if self.command == "operate" else self.command
 
     def options_of(self, site: str) -> dict[str, Any]:
-        """Return the options for the site with this name."""
         parameters = self.parameters_of(site)
         return {**self.options, "parameters": parameters} if parameters else dict(self.options)
 
     def parameters_of(self, site: str) -> dict[str, Any]:
-        """Return the parameters of the operation for the site with this name."""
-
         def insert_site_name(value: Any) -> Any:
             if isinstance(value, list):
                 return [insert_site_name(item) for item in value]
@@ -116,5 +112,4 @@ def require_site(option: str, name: str, names: Collection[str]) -> None:
 
 
 def refusal(option: str, message: str, hint: str) -> ParameterError:
-    """Return the error for an option of the command line."""
     return ParameterError.of(COMMAND_LINE, option, message, hint)

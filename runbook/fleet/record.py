@@ -30,7 +30,6 @@ SUMMARY = "fleet.json"
 
 
 def runs_in(outputs: Path) -> Path:
-    """Return the directory of the fleet runs."""
     return outputs / "fleet"
 
 

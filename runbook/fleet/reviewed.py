@@ -55,7 +55,6 @@ class FleetPlan:
 
     @property
     def files(self) -> list[Path]:
-        """The parameter files of its sites."""
         return [Path(state.site.file) for state in self.history.states.values()]
 
     def order(self, given: FleetOrder) -> FleetOrder:

@@ -33,7 +33,6 @@ _MARKS = {
 
 
 def mark_of(outcome: str) -> Mark:
-    """Return the mark of a site's state, or of a run's outcome."""
     return _MARKS.get(outcome) or marks.mark_of(outcome)
 
 
@@ -124,7 +123,6 @@ def _describe_findings(history: FleetHistory, directory: Path) -> Iterator[str]:
 
 
 def _group_sites_by_text(texts: Iterable[tuple[str, str]]) -> Iterator[str]:
-    """Yield each text once, after the names of all sites that have it."""
     sites: dict[str, list[str]] = {}
     for name, text in texts:
         sites.setdefault(text, []).append(name)

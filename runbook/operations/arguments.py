@@ -45,7 +45,6 @@ class Validation:
         return validated(kind, given)
 
     def refuse(self, name: str, message: str, hint: str) -> None:
-        """Add a problem with the parameter `name`."""
         self.problems.append(Problem(NOTEBOOK, 0, name, message, hint))
 
     def number(self, name: str, value: object) -> float:

@@ -38,7 +38,6 @@ class SavedImage:
 
     @property
     def matches(self) -> bool:
-        """Whether the archive matches the SHA-256 in the parameters."""
         return self.sha256 == self.image.sha256
 
     def __str__(self) -> str:

@@ -60,12 +60,10 @@ class LostHosts:
 
     @property
     def hosts(self) -> list[HostParameters]:
-        """The lost hosts, with the roles that they had."""
         return [host for host in self.previous.hosts if host.name in self.names]
 
     @property
     def had_registry(self) -> bool:
-        """Whether the registry ran on a lost host."""
         return self._had_role("registry")
 
     @property

@@ -41,12 +41,10 @@ def heading(title: str, site: Site, mode: Mode, record: Path, texts: PageTexts =
 
 
 def section(title: str) -> Markup:
-    """Return the heading of a part of a page."""
     return Markup("<h2>{}</h2>").format(title)
 
 
 def mono(text: object) -> Markup:
-    """Return a text in the fixed-width font."""
     return Markup('<span class="rc-mono">{}</span>').format(text)
 
 

@@ -319,7 +319,6 @@ def _is_loopback(bind: str) -> bool:
 
 
 def _format_url_host(bind: str) -> str:
-    """Return the host part of the page's URL."""
     if bind in ("0.0.0.0", "::", ""):
         return socket.gethostname()
     return f"[{bind}]" if ":" in bind else bind

@@ -61,7 +61,6 @@ class ActionSession:
 
     @property
     def busy(self) -> bool:
-        """Whether an action is running."""
         return bool(self.runs) and self.runs[-1].status == RUNNING
 
     def start(self, step: ApiStep[Any, Any]) -> bool:

@@ -9,19 +9,16 @@ from markupsafe import Markup
 
 
 def button(label: str, pressed: Callable[[], object], tooltip: str, style: str = "") -> ipywidgets.Button:
-    """Return a button that calls `pressed`."""
     widget = ipywidgets.Button(description=label, tooltip=tooltip, button_style=style)
     widget.on_click(lambda _: pressed())
     return widget
 
 
 def row(*widgets: ipywidgets.Widget) -> ipywidgets.HBox:
-    """Return widgets side by side."""
     return ipywidgets.HBox(list(widgets)).add_class("rc-row")
 
 
 def set_visible(visible: bool, *widgets: ipywidgets.DOMWidget) -> None:
-    """Show or hide widgets."""
     display = None if visible else "none"
     for widget in widgets:
         if widget.layout.display != display:

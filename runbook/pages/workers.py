@@ -29,7 +29,6 @@ class CancelToken:
         self._cancelled.set()
 
     def check(self) -> None:
-        """Raise Superseded if the job was cancelled."""
         self.sleep(0)
 
     def sleep(self, seconds: float) -> None:

@@ -50,7 +50,6 @@ class Coverage:
 
     @classmethod
     def of(cls, history: History) -> Coverage:
-        """Return the coverage of a whole record."""
         options, selection = history.options, history.inputs.get("selection")
         coverage = replace(cls.of_chapters(history.last_runs, options), rollout=bool(options))
         if any(chapter.run for chapter in history.chapters):

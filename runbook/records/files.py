@@ -133,7 +133,6 @@ def names(directory: Path) -> list[str]:
 
 
 def sync_file(file: IO[bytes]) -> None:
-    """Flush an open file to the disk."""
     file.flush()
     os.fsync(file.fileno())
 

@@ -100,7 +100,6 @@ class ChapterHistory:
 
     @property
     def has_changed(self) -> bool:
-        """Whether one of its steps has changed something."""
         return any(section.has_changed for section in self.sections)
 
     @property
@@ -247,7 +246,6 @@ class History:
         return history
 
     def extend(self, entries: Iterable[Entry]) -> None:
-        """Add the entries that follow in the journal."""
         for stored in entries:
             for entry in upgrade.upgrade_entry(stored, self.format, self.operation):
                 self._add_entry(entry)
@@ -306,7 +304,6 @@ class History:
 
     @property
     def sections(self) -> list[SectionHistory]:
-        """Every run of every section, chapter by chapter."""
         return [section for chapter in self.chapters for section in chapter.sections]
 
     @property
@@ -480,7 +477,6 @@ class History:
         datetime.fromisoformat(self.finished)
 
     def _add_entry(self, entry: Entry) -> None:
-        """Update this history, or one of its chapters or sections, with one journal entry."""
         self.started = self.started or entry["time"]
         self.finished = entry["time"]
         match event := decode(entry):

@@ -149,7 +149,6 @@ class ChangeFilter:
 
 
 def _build_empty_run(history: History, attempt: Attempt) -> ChangingRun:
-    """Return the ChangingRun of an attempt, still without changes and approvals."""
     return ChangingRun(
         record=history.opened["record"],
         site=history.opened["site"],

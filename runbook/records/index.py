@@ -64,7 +64,6 @@ def write(outputs: Path) -> None:
 
 
 def render(closed: Sequence[RecordRow]) -> str:
-    """Return the page for records in order of time."""
     sites = sorted({row.site for row in closed})
     data = msgspec.json.encode(closed).decode().replace("<", "\\u003c")
     return templates.render(

@@ -189,7 +189,6 @@ class Journal:
         self._last = sha256(line)
 
     def _build_write_error(self, error: OSError) -> RecordError:
-        """Return the RecordError that reports a failure to open or write the journal."""
         return RecordError(
             f"{self.path}: cannot write the journal: {error.strerror or error}",
             "free disk space or correct the permissions, then repeat this command; no change is made without a record",

@@ -308,7 +308,6 @@ def _list_searchable_texts(entry: journal.Entry) -> Iterator[str]:
 
 
 def _walk_strings(value: object) -> Iterator[str]:
-    """Yield each text in a JSON value, without the names of fields."""
     if isinstance(value, str):
         yield value
     elif isinstance(value, dict | list):

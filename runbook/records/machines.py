@@ -18,7 +18,6 @@ class Machines:
 
     @classmethod
     def of(cls, parameters: Mapping[str, Any]) -> Machines:
-        """Return the hosts and roles in the parameters of a record."""
         roles = {host["name"]: host.get("roles", ()) for host in parameters["hosts"]}
         return cls(roles, (parameters.get("mysql") or {}).get("host"))
 

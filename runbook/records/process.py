@@ -21,7 +21,6 @@ class ProcessIdentity:
 
     @classmethod
     def here(cls) -> Self:
-        """Return the identity of this process."""
         pid = os.getpid()
         return cls(pid, machine(), start_time(pid) or 0)
 

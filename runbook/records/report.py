@@ -44,7 +44,6 @@ _PLACEHOLDERS = {
 
 
 def render(directory: Path, history: History) -> str:
-    """Return the report of a record as an HTML page."""
     shown = ShownRecord(directory, history, in_report=True)
     summary = report_summary(shown)
     return templates.render(

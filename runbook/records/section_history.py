@@ -85,12 +85,10 @@ class SectionHistory:
 
     @property
     def results(self) -> list[ResultEvent]:
-        """Its steps, and then its checks."""
         return [*self.steps, *self.checks]
 
     @property
     def refusals(self) -> list[GateEvent]:
-        """The gates that were not approved."""
         return [gate for gate in self.gates if not gate.is_approved]
 
     def executions_of(self, step: StepEvent, hosts: Collection[str]) -> list[Execution]:
@@ -114,7 +112,6 @@ class SectionHistory:
 
     @property
     def has_changed(self) -> bool:
-        """Whether one of its steps has changed something."""
         return any(step.status == Status.CHANGED for step in self.steps)
 
     @property

@@ -30,7 +30,6 @@ Content = Mapping[str, Any]
 
 
 def has_statements(content: Content) -> bool:
-    """Return whether a record with this `record.json` has statements."""
     form = content.get("format")
     return type(form) is int and form >= SINCE
 

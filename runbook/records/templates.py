@@ -43,7 +43,6 @@ def read(name: str, directory: Path = HERE) -> str:
 
 @functools.cache
 def environment(directory: Path = HERE) -> jinja2.Environment:
-    """Return the environment of the templates in `directory`, with the frame and the common filters."""
     created = jinja2.Environment(
         loader=jinja2.FileSystemLoader([directory, HERE]),
         autoescape=True,

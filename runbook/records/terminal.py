@@ -135,7 +135,6 @@ def _list_script_rows(
 
 
 def heading(history: History) -> Iterator[Text]:
-    """Yield the lines that identify a record."""
     opened = history.opened
     yield Text.assemble(
         f"{opened['record']}: {opened['mode']} of {opened['site']}: ", _format_status(history.outcome_text)

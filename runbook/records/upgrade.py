@@ -46,7 +46,6 @@ class FormatTraits:
 
 @cache
 def traits_of(number: int) -> FormatTraits:
-    """Return the traits of the format with this number."""
     return FormatTraits(
         has_current_wording=number >= 2,
         has_statements=number >= 3,

@@ -135,7 +135,6 @@ def neighbours(directory: Path) -> list[Path]:
 
 
 def _verify_name(result: Verification, parsed: ParsedJournal) -> None:
-    """Add a fault to `result` if the directory's name is not the one that its journal records."""
     name = record.name_of(result.directory)
     opened = (entry for entry in parsed.entries if entry["event"] == "record_opened")
     recorded = next(opened, {}).get("record")

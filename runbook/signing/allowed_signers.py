@@ -51,8 +51,6 @@ class AllowedSigner:
 
 @dataclass(frozen=True)
 class AllowedSigners:
-    """The content of an allowed signers file."""
-
     path: Path
     signers: tuple[AllowedSigner, ...] = field(repr=False)
 

@@ -37,8 +37,6 @@ class EnvelopeSignature:
 
 @dataclass(frozen=True)
 class Envelope:
-    """A document and its signatures."""
-
     payload: bytes
     signatures: tuple[EnvelopeSignature, ...] = ()
     payload_type: str = IN_TOTO
@@ -84,7 +82,6 @@ class Envelope:
         return replace(self, signatures=(*self.signatures, signature))
 
     def invalid(self) -> list[EnvelopeSignature]:
-        """Return the signatures that do not match the payload."""
         text = self.signed_text
         return [signature for signature in self.signatures if not signature.key.verifies(signature.value, text)]
 

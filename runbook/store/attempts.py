@@ -49,7 +49,6 @@ class RestoreAttempt(msgspec.Struct, frozen=True):
     format: Annotated[int, msgspec.Meta(ge=1, le=FORMAT)] = 1
 
     def has_changed(self, part: str) -> bool:
-        """Return whether this run has changed a part, or may have."""
         if part not in self.parts:
             return False
         if part != "database" or self.items is None:
@@ -57,7 +56,6 @@ class RestoreAttempt(msgspec.Struct, frozen=True):
         return any(change is not ItemChange.UNCHANGED for change in self.items.values())
 
     def path(self, store: StoreDirectory) -> Path:
-        """Return the path of this attempt's file in a store."""
         return store.root / "restores" / f"{self.started:%Y%m%dT%H%M%S.%fZ}-{self.site}.json"
 
     def keep(self, store: StoreDirectory) -> None:

@@ -56,7 +56,6 @@ class Backup:
         return self.manifest.id
 
     def names(self, prefix: str = "") -> list[str]:
-        """Return the names of the entries that begin with `prefix`, sorted."""
         return sorted(name for name in self.manifest.entries if name.startswith(prefix))
 
     def entry(self, name: str) -> Entry:

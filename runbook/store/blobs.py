@@ -52,7 +52,6 @@ class Blobs:
         return self.root / "tmp"
 
     def path(self, stored: str) -> Path:
-        """Return the path of a file by its digest."""
         return self.root / "files" / stored[:2] / stored
 
     def find(self, sha256: str, recipients: Recipients, forms: Iterable[Compression] = _INDEX_SUFFIXES) -> Entry | None:

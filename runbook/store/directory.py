@@ -22,7 +22,6 @@ class StoreDirectory:
 
     @property
     def blobs(self) -> Blobs:
-        """Its files."""
         return Blobs(self.root)
 
     def ids(self) -> list[str]:

@@ -74,8 +74,6 @@ class Recipients:
 
 @dataclass(frozen=True, repr=False)
 class Identities:
-    """Private keys that decrypt files."""
-
     keys: tuple[Any, ...] = ()
 
     @classmethod

@@ -44,7 +44,6 @@ class PartHealth(msgspec.Struct, frozen=True):
 
     @property
     def is_whole(self) -> bool:
-        """Whether the part is usable and lacks nothing."""
         return self.is_usable and not self.lacks
 
     @property

@@ -381,7 +381,6 @@ def _list_unmeasured(manifest: BackupManifest) -> set[str]:
 def read_ledgers(
     store: StoreDirectory, backups: Sequence[Backup], volatile: VolatileBySite
 ) -> dict[str, LossLedger | BackupError]:
-    """Return the ledger of each site that has one of `backups`, or the error that prevents reading it."""
     ledgers: dict[str, LossLedger | BackupError] = {}
     for site in {backup.manifest.site for backup in backups}:
         try:

@@ -59,6 +59,5 @@ class ItemRange(msgspec.Struct):
                 amounts.high = max(amounts.high, amount)
 
     def forget_dips(self, since: datetime) -> None:
-        """Remove the dips at or after `since` from the range."""
         for amounts in self.units.values():
             amounts.dips = [dip for dip in amounts.dips if dip[0] < since]

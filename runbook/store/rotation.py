@@ -37,7 +37,6 @@ class LaterItems:
         self._newest: dict[str, list[int]] = {}
 
     def add(self, items: Iterable[str]) -> None:
-        """Add further items."""
         for item in items:
             if self._part == "registry":
                 self._repositories.add(_name_repository(item))

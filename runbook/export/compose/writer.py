@@ -46,7 +46,6 @@ def secret_name(app: PlannedApp, key: str) -> str:
 
 
 def secret_variable(app: PlannedApp, key: str) -> str:
-    """Return the variable from which Compose takes a secret."""
     return f"{app.name.replace('-', '_')}__{key}".upper()
 
 

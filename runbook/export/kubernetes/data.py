@@ -176,7 +176,6 @@ class _DataObjects:
 
 
 def _with_selector(value: Any, selector: Json) -> Any:
-    """Return a copy of `value` in which each labelSelector is `selector`."""
     if isinstance(value, list):
         return [_with_selector(item, selector) for item in value]
     if isinstance(value, dict):

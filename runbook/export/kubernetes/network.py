@@ -35,7 +35,6 @@ def selector(app: PlannedApp) -> dict[str, str]:
 
 
 def metadata(app: PlannedApp) -> Json:
-    """Return the name, the namespace and the recommended labels."""
     group, slash, _ = app.item.id[1:].partition("/")
     labels = {**selector(app), "app.kubernetes.io/part-of": dns_label(group) if slash else None}
     return {"name": app.name, "namespace": app.namespace, "labels": labels}

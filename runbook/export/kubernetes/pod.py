@@ -304,7 +304,6 @@ def _build_probes(container: Executable) -> Json:
 
 
 def _build_probe(check: HealthProbe, period: int, failures: int) -> Json:
-    """Return the probe for a check, with this period in seconds and this failure threshold."""
     action: Json = {"tcpSocket": {"port": check.port}}
     if check.kind == "command":
         action = {"exec": {"command": ["/bin/sh", "-c", escaped(shell_secrets.script(check.command, check.at))]}}

@@ -141,7 +141,6 @@ def variables(all_ports: list[AppPort]) -> dict[str, EnvVariable]:
 
 
 def _list_port_variables(index: int, port: AppPort) -> list[str]:
-    """Return the names of the variables that have the number of a port."""
     declared = port.number if "portMappings" in port.at.location else port.service
     names = ["PORT", "PORT0"] if index == 0 else [f"PORT{index}"]
     return [*names, *(f"PORT_{name}" for name in (declared, reading.variable_name(port.name)) if name)]

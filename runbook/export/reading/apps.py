@@ -232,7 +232,6 @@ def _read_docker_options(reader: DefinitionReader, container: Executable) -> Non
 
 
 def _record_remaining_fields(reader: DefinitionReader, is_resident: bool) -> None:
-    """Record in the ledger the fields that the model has no place for."""
     app = reader.root
     container = app["container"]
     unmatched.state(app, *_STATE)

@@ -115,7 +115,6 @@ def read(workload: Deployable) -> Balancing:
 
 
 def _pop_labels(labels: _Labels, prefix: str) -> _Labels:
-    """Remove the labels with a prefix from `labels`, and return them without that prefix."""
     return {name.removeprefix(prefix): labels.pop(name) for name in list(labels) if name.startswith(prefix)}
 
 

@@ -80,7 +80,6 @@ def _has_other_use(word: str, data: Any) -> bool:
 
 
 def _list_variables_and_labels(data: Any) -> Iterator[tuple[str, str, str]]:
-    """Yield the field, name and value of each variable and label."""
     for place, part in _list_nested_objects(data):
         for key in ("env", "environment", "labels"):
             group = part[key] if isinstance(part.get(key), dict) else {}

@@ -177,7 +177,6 @@ def _read_mount(at: Cursor, volumes: dict[str, MountedVolume]) -> list[MountedVo
 
 
 def _add_endpoint_variables(containers: list[Executable]) -> None:
-    """Add the variables of all endpoints to the environment of every container."""
     variables = {
         name: EnvVariable(str(port.number))
         for container in containers
@@ -190,7 +189,6 @@ def _add_endpoint_variables(containers: list[Executable]) -> None:
 
 
 def _record_remaining_fields(pod: Cursor, *, has_nodes: bool) -> None:
-    """Record in the ledger the fields that the model has no place for."""
     scheduling, backoff = pod["scheduling"], pod["scheduling"]["backoff"]
     delays = {"seconds": backoff["backoff"], "factor": backoff["backoffFactor"], "most": backoff["maxLaunchDelay"]}
     is_resident = any(volume["persistent"] for volume in pod["volumes"].each())

@@ -282,7 +282,6 @@ def _add_cluster(
 
 
 def _add_slave_attributes(site: Site, content: SourceContent) -> None:
-    """Ask the Mesos masters for each slave's attributes and hostname, and add them to `content.slaves`."""
     slaves = leader_state(Cluster(site)).slaves
     content.slaves.extend({**slave.attribute_texts, "hostname": slave.hostname} for slave in slaves)
 
@@ -352,7 +351,6 @@ def _select_current_tasks(app: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 def _list_images(definition: dict[str, Any]) -> list[str]:
-    """Return the images of a definition that Marathon has accepted."""
     docker = (definition.get("container") or {}).get("docker") or {}
     of_pod = [(container.get("image") or {}).get("id") for container in definition.get("containers", ())]
     return [image for image in (docker.get("image"), *of_pod) if image]

@@ -61,7 +61,6 @@ def survey_of(host: HostFacts) -> SlaveSurvey:
 
 
 def _find_task_containers(host: HostFacts) -> dict[str, ContainerDetails]:
-    """Return the running containers that belong to a task, by its id."""
     containers = map(host.value, (running_containers(host) or {}).values())
     return {task: details for details in containers if details and (task := details.environment.get(TASK_ID))}
 

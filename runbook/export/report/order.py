@@ -26,7 +26,6 @@ class MoveStep(msgspec.Struct, frozen=True):
 
     @property
     def text(self) -> str:
-        """The step on one line."""
         parts = [self.id]
         if self.needs:
             parts.append(f"needs {', '.join(self.needs)}")

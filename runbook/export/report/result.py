@@ -60,7 +60,6 @@ class CauseReport(msgspec.Struct, frozen=True):
 
     @property
     def apps(self) -> dict[RemarkState, list[str]]:
-        """The ids by state."""
         ids = self.open, self.accepted_by_field, self.accepted, self.noted
         return dict(zip(get_args(RemarkState), ids, strict=True))
 
@@ -202,7 +201,6 @@ class ExportReport(msgspec.Struct, frozen=True):
         yield from (*self.notes, *self.warnings, self.summary)
 
     def files(self) -> dict[str, str]:
-        """Return the texts of report.html and report.json, by name."""
         data = msgspec.json.format(msgspec.json.encode(self), indent=1).decode()
         numbers = {item.id: number for number, item in enumerate(self.items, 1)}
         page = templates.render("report", _HERE, report=self, numbers=numbers, plural=plural)

@@ -59,7 +59,6 @@ class Adoption:
         )
 
     def as_data(self) -> dict[str, Any]:
-        """Return the services and the findings, for JSON."""
         return {
             "site": self.site.name,
             "files": [str(path) for path in self.files],

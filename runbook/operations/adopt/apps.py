@@ -219,7 +219,6 @@ def _find_repeated_secrets(definition: App, known: set[str]) -> Iterator[tuple[P
 
 
 def _walk_strings(value: Any, place: Place) -> Iterator[tuple[Place, str]]:
-    """Yield the place and the text of each string in nested dicts and lists."""
     if isinstance(value, str):
         yield place, value
     elif isinstance(value, dict):

@@ -70,7 +70,6 @@ def drop_displaced(draft: Draft, site: Site) -> None:
 
 
 def _remove_value(data: Any, place: Location) -> None:
-    """Remove the value at `place` from `data` if it exists, and the sections that this leaves empty."""
     key, rest = place[0], place[1:]
     if isinstance(data, dict) and key not in data:
         return

@@ -48,7 +48,6 @@ def declare(draft: Draft, role: DaemonRole) -> None:
 
 
 def _select_shared_settings(values: dict[str, Section]) -> Section:
-    """Return the settings that have the same value on every host."""
     first: Section = next(iter(values.values()), {})
     return {name: value for name, value in first.items() if all(own.get(name) == value for own in values.values())}
 
@@ -60,7 +59,6 @@ def _build_pending_warning(host: ClusterHost, role: DaemonRole) -> Finding:
 
 
 def _ensure_section(data: Section, names: list[str]) -> Section:
-    """Return the nested section at the path `names`, and create it in `data` if it is missing."""
     for name in names:
         data = data.setdefault(name, {})
     return data

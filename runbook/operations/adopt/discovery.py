@@ -243,7 +243,6 @@ class Discovery:
         return self._listed[host.login]
 
     def is_member(self, address: str) -> bool:
-        """Return whether the host at an address is listed as a member of ZooKeeper."""
         host = self.host(address)
         return "zookeeper" in (self.listed_roles(host) if host else self.announced.get(address, ()))
 

@@ -66,7 +66,6 @@ class ServiceInventory:
         return any(row.support and row.support.level >= SupportLevel.CHANGE for row in daemons)
 
     def _merge_rows(self) -> list[FoundService]:
-        """Return the rows sorted by service, and merge those that differ only in their host."""
         hosts: dict[FoundService, list[str]] = {}
         services = ["system", *ROLES, *(row.service for row in self.rows)]
         for row in sorted(self.rows, key=lambda row: services.index(row.service)):
@@ -75,7 +74,6 @@ class ServiceInventory:
 
     @property
     def table(self) -> Table:
-        """The services as a table."""
         cells = []
         for row in self._merge_rows():
             level, cause = (_SHORT[row.support.level], row.support.cause) if row.support else ("", "")
@@ -164,7 +162,6 @@ def _describe_starter(host: ClusterHost, role: Role, problem: str) -> str:
 
 
 def _build_container_row(host: ClusterHost, role: Role) -> FoundService:
-    """Return the row of a host's registry or web UI, with its image and container."""
     section = host.known.containers.sections[role]
     found = _append_omission(host, role, section["image"])
     return FoundService(host.name, role, found, f"container {section['container']}", support=host.support(role))
@@ -259,6 +256,5 @@ def _find_mysql_app(workload: MarathonWorkload) -> App | None:
 
 
 def _join_causes(causes: Iterable[str]) -> str:
-    """Return causes on one line, without their hints and secrets."""
     lines = (cause.partition("\n  hint: ")[0].replace("\n", " ") for cause in causes if cause)
     return mask("; ".join(lines))

@@ -66,7 +66,6 @@ class MemberSurvey:
 
     @property
     def servers(self) -> Mapping[int, ServerLine]:
-        """The members in zoo.cfg, by id."""
         lines = self.config.servers.items()
         return {int(key.partition(".")[2]): server for key, line in lines if (server := ServerLine.parse(line))}
 
@@ -195,7 +194,6 @@ def _resolve_path(process: ProcessDetails, path: str) -> str:
 
 
 def _guess_homes_from_class_path(process: ProcessDetails) -> Iterator[str]:
-    """Yield the directories that the class path suggests as the home."""
     for entry in sorted(":".join(process.arguments).split(":")):
         if match := re.fullmatch(r"(/.*?)(/bin/[.][.])?(/lib)?/[^/]*(jar|[*])", entry):
             yield match[1]

@@ -18,7 +18,6 @@ from runbook.views.findings import Finding, Severity
 
 
 def mistakes(draft: Draft) -> Iterator[Finding]:
-    """Yield a warning for each mistake that the surveys of the hosts show."""
     return (Finding(*texts, Severity.WARNING) for texts in _find_mistakes(draft))
 
 

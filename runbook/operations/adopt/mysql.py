@@ -56,7 +56,6 @@ def mysql_id(running: Sequence[App]) -> str | None:
 
 
 def has_mysql_data(app: App) -> bool:
-    """Return whether an app has a volume at the data directory of MySQL."""
     return any(volume.mounted_at.rstrip("/") == DATA for volume in data_volumes(app))
 
 

@@ -312,7 +312,6 @@ class HostSurvey:
         return list(dict.fromkeys(filter(None, causes)))
 
     def daemon(self, name: str) -> DaemonSurvey:
-        """Return a daemon by the name of its unit."""
         return self.daemons.get(name, DaemonSurvey())
 
     def of(self, role: Role) -> DaemonSurvey | MemberSurvey:
@@ -320,7 +319,6 @@ class HostSurvey:
         return self.member if role == "zookeeper" else self.daemon(ROLES[role].unit)
 
     def has(self, address: str) -> bool:
-        """Return whether an address or name that was read on this host means the host itself."""
         return self.machine.is_meant_by(address) or self.login in (self.machine.resolve(address) or (address,))
 
     def meanings(self, address: str) -> tuple[str, ...]:

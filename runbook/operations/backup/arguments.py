@@ -67,7 +67,6 @@ AppIds = Annotated[
 
 
 def refuse(argument: str, message: str, hint: str) -> NoReturn:
-    """Raise ParameterError for an argument."""
     raise ParameterError.of(NOTEBOOK, argument, message, hint)
 
 

@@ -467,7 +467,6 @@ def _build_difference(
 
 
 def _build_unreadable_row(host: HostParameters, error: RunbookError) -> Difference:
-    """Return the plan's row for a host whose configuration cannot be read, with the error as its obstacle."""
     is_dead = isinstance(error, HostUnreachable)
     action = "bring the host back or replace it" if is_dead else "fix this error on the host, or move the file away"
     reason = f"{error.message}; {action}, then restore with --hosts {host.name}"

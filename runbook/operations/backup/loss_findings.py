@@ -68,6 +68,5 @@ def _describe_losses(losses: Sequence[StoredLoss], backups: Sequence[Backup]) ->
 
 
 def report_unreadable(error: BackupError) -> Finding:
-    """Return the finding for a ledger that cannot be read."""
     cause = "losses are unknown, so `prune` keeps every backup"
     return Finding("", cause, error.message, error.hint or "", Severity.WARNING, id="backup.losses-unreadable")

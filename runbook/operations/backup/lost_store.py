@@ -13,7 +13,6 @@ STORE = "store"
 
 
 def find_last_record(outputs: Path, site: str, root: Path) -> str | None:
-    """Return the name of the newest record in `outputs` that has saved a backup of `site` to `root`, if any."""
     for row in reversed(index.rows(outputs)):
         if (row.site, row.mode, row.chapters) == (site, "apply", (OPERATION,)):
             with suppress(RecordError):  # `record verify` reports a damaged record

@@ -56,7 +56,6 @@ class RestorePlan:
 
     @property
     def feasible(self) -> list[Difference]:
-        """The differences that have no obstacle."""
         return [item for item in self.differences if not item.obstacle]
 
 

@@ -320,7 +320,6 @@ class RestoreRun:
 
 
 def _list_proposed_changes(part: RestorablePart, plan: RestorePlan) -> list[ProposedChange]:
-    """Return the changes that a reviewed plan must have listed."""
     changes = []
     for item in plan.differences:
         only_waits = item.waits and not (item.diff or item.overwrites)

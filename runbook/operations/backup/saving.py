@@ -61,7 +61,6 @@ def list_due_parts(site: Site) -> list[str]:
 
 
 def record_failure(host: str, step: str, error: RunbookError) -> None:
-    """Record that a part failed."""
     failed = Status.UNREACHABLE if isinstance(error, SILENT) else Status.FAILED
     StepResult(host, step, failed, str(error)).record()
 

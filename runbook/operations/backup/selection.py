@@ -82,7 +82,6 @@ class BackupSelection:
         return frozenset(self.parts).union(self.within)
 
     def selects(self, part: str, item: str) -> bool:
-        """Return whether an item of a part, such as `table shop.orders`, is selected."""
         if part not in self.within:
             return True
         kind, _, name = item.partition(" ")

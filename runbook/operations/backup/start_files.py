@@ -78,7 +78,6 @@ def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
 
 
 def _list_launch_queries(site: Site, host: HostParameters) -> list[LaunchQuery]:
-    """Return the query for the start files of each daemon among a host's roles."""
     of_roles = {
         "zookeeper": zookeeper.QUERY,
         "mesos_master": flag_source(MASTER, site).query,

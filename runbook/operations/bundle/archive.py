@@ -38,7 +38,6 @@ class Member:
 
     @classmethod
     def of_bytes(cls, name: str, content: bytes) -> Member:
-        """Return the member for a small content in memory."""
         return cls(name, sha256(content), len(content), lambda: [content])
 
 

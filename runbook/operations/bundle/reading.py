@@ -141,7 +141,6 @@ class SoftwareBundle:
 
 
 def described(faults: dict[str, str], most: int = 20) -> str:
-    """Return a line for each of the first faults."""
     more = [f"and {len(faults) - most} more"] if len(faults) > most else []
     return "\n".join([*(f"{name}: {text}" for name, text in islice(faults.items(), most)), *more])
 

@@ -154,7 +154,6 @@ class ClusterCheck(Operation):
 
 
 def _is_unplanned_problem(consequence: Finding, root: Finding) -> bool:
-    """Return whether a consequence is a problem, and not an intended effect of its root cause."""
     return consequence.severity is Severity.PROBLEM and (root.id, consequence.id) not in _PLANNED
 
 

@@ -33,7 +33,6 @@ class Bundle:
 
     @property
     def archive(self) -> Path:
-        """The archive, beside the directory."""
         return self.directory.with_name(f"{self.directory.name}.tar.gz")
 
     def write(self, name: str, text: str) -> None:

@@ -9,14 +9,12 @@ from runbook.views.findings import Finding, Severity
 
 
 def of_host(host: str, sources: Iterable[SourceOutput]) -> Iterator[Finding]:
-    """Yield a finding if sources of the bundle timed out."""
     if late := [source.name for source in sources if source.timed_out]:
         hint = "a hanging program may be the cause of the outage; increase source_seconds if the host is only slow"
         yield Finding(host, "some sources did not end in time", first(late, 5), hint, Severity.WARNING)
 
 
 def of_incident(incident: Incident) -> Finding:
-    """Return an incident as a finding."""
     evidence = f"{incident.first:%Y-%m-%d %H:%M:%S} UTC"
     if len(incident.times) > 1:
         evidence = f"{plural(len(incident.times), 'line')} from {evidence} to {incident.last:%H:%M:%S}"

@@ -259,8 +259,6 @@ def endpoints(site: Site, host: HostParameters) -> Iterator[tuple[str, str]]:
 
 
 def sources(site: Site, host: HostParameters) -> tuple[HostSource, ...]:
-    """Return all sources of a host."""
-
     def fetched(name: str, url: str) -> HostSource:
         protection = Protection.of_marathon(site) if name.startswith("marathon") else Protection.of_mesos(site)
         arguments = f"-sS -g -m 15 --noproxy '*' -H 'Accept: application/json' {quote(url)}"

@@ -179,7 +179,6 @@ def _find_line_time(clock: HostClock, lines: Sequence[tuple[str, str]]) -> datet
 
 
 def _split_by_program(source: SourceOutput) -> Iterator[tuple[str, str]]:
-    """Yield each line of a log with the name of its program."""
     program = "kernel" if source.name == "kernel.txt" else ""
     for line in source.text.split("\n"):
         if line.startswith("==> ") and line.endswith(" <=="):

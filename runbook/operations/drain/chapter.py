@@ -262,7 +262,6 @@ def _is_starting(task: MarathonTask, checked_apps: set[str]) -> bool:
 
 
 def _has_room(capacity: ClusterCapacity, slave_id: str, app: MarathonApp, tasks: Sequence[MarathonTask]) -> bool:
-    """Return whether one more task of an app fits on a slave."""
     placement = capacity.place(app, [task for task in tasks if task.app == app.id])
     return any(fit.fits for fit in placement.slaves if fit.slave.id == slave_id)
 

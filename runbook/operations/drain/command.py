@@ -117,7 +117,6 @@ def run_command(
 
 
 def _wait_for_exit(process: subprocess.Popen[bytes], seconds: float) -> bool:
-    """Wait up to `seconds` for a process, and return whether it has ended."""
     try:
         process.wait(seconds)
     except subprocess.TimeoutExpired:

@@ -60,7 +60,6 @@ class TaskMove:
 
 
 def moves_table(moves: Iterable[TaskMove]) -> pd.DataFrame:
-    """Return a row for each task."""
     rows = [
         (
             move.host,
@@ -134,11 +133,9 @@ class DrainForecast:
         return self._ids.get(host)
 
     def count(self, app: str, host: str) -> int:
-        """Return the number of an app's tasks on a host's slave."""
         return sum(task.app == app and task.slave_id == self._ids.get(host) for task in self._tasks.values())
 
     def apps_of(self, moves: Iterable[TaskMove]) -> list[MarathonApp]:
-        """Return the apps of Marathon to which these tasks belong."""
         return [self.apps[name] for name in sorted({move.app for move in moves} & self.apps.keys())]
 
     def lose(self, host: str) -> list[TaskMove]:

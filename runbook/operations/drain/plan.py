@@ -77,7 +77,6 @@ def leaving_data(moves: Iterable[TaskMove]) -> Iterator[GateRequest]:
 
 
 def scaling_back(host: str, surplus: Surplus) -> GateRequest:
-    """Return the approval request for scaling back an app that a drain of `host` has left scaled up."""
     question = f"scale {surplus.app} back to {surplus.before}, and cancel its deployment if one runs"
     evidence = pd.DataFrame([{"host": host, "app": surplus.app, "now": surplus.now, "before": surplus.before}])
     return GateRequest(CHANGE, question, evidence)

@@ -91,7 +91,6 @@ class OriginalSizes:
         self._write_file()
 
     def remove(self) -> None:
-        """Remove the file."""
         self.hosts.apply([Absent(SIZES)])
 
     def _write_file(self) -> None:

@@ -77,7 +77,6 @@ class InjectedFault:
         return Command(self.name, self.functions + present, self.functions + script)
 
     def ended(self, record: str) -> Command:
-        """Return the step that removes the fault and its watchdog."""
         absent = " && ".join(f"! {sign}" for sign in (f"[ -e {_quote_token_path(record)} ]", *self.signs))
         script = f"{MAIN}{self.end}\nrm -f {_quote_token_path(record)}"
         return Command(f"undo: {self.name}", self.functions + absent, self.functions + script)

@@ -54,7 +54,6 @@ LAB = ip_network("198.51.100.0/24")
 
 
 def is_lab(site: Site) -> bool:
-    """Return whether all hosts are nodes of a lab."""
     return all(ip_address(ip_of(host)) in LAB for host in site.hosts)
 
 
@@ -139,7 +138,6 @@ class Scenario:
         return replace(self, moves=tuple(move for host in self.hosts("mesos_slave") for move in forecast.lose(host)))
 
     def hosts(self, role: Role) -> list[str]:
-        """Return the hosts on which a role is affected."""
         return [host for host, roles in self.victims.items() if role in roles]
 
     def outage(self, role: Role) -> float:

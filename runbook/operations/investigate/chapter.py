@@ -71,7 +71,6 @@ class Investigate(Readings, Operation):
 
     @classmethod
     def read(cls, site_file: str | Path) -> Self:
-        """Return the chapter for reading only, with the default arguments."""
         chapter = super().read(site_file)
         chapter.configure()
         return chapter

@@ -15,7 +15,6 @@ class TaskLog(str):
 
     @classmethod
     def of(cls, lines: Sequence[str], heading: str) -> TaskLog:
-        """Return these lines as one text."""
         log = cls("".join(f"{line}\n" for line in lines))
         log.heading = heading
         return log

@@ -346,7 +346,6 @@ def _check_slave_listed(machine: MachineState) -> CheckOutcome:
 
 
 def _check_ssh(hosts: Hosts) -> CheckOutcome:
-    """Check that the hosts run commands over SSH."""
     for name, output in hosts.run(":", deadline=20.0).items():
         if output.error is not None:
             hint = output.error.hint or "fix this error on the host"

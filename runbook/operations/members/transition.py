@@ -101,11 +101,9 @@ class Transition:
 
     @property
     def losses(self) -> LostHosts:
-        """The lost hosts."""
         return LostHosts(self.previous, self.site, self.lost)
 
     def joining(self, role: Role) -> Members:
-        """Return the hosts that get a role."""
         return _subtract_hosts(self.site.having(role), self.previous.having(role))
 
     def leaving(self, role: Role) -> Members:
@@ -114,7 +112,6 @@ class Transition:
         return tuple(sorted(hosts, key=lambda host: host.name not in self.lost))
 
     def changes(self, role: Role) -> bool:
-        """Return whether a host gets or loses a role."""
         return bool(self.joining(role) or self.leaving(role))
 
     def affected(self, role: Role) -> Members:
@@ -122,7 +119,6 @@ class Transition:
         return self.site.having(role) if self.changes("zookeeper") else self.joining(role)
 
     def alive(self, hosts: Iterable[HostParameters]) -> Members:
-        """Return those hosts that are not lost."""
         return tuple(host for host in hosts if host.name not in self.lost)
 
     def with_role(self, role: Role, members: Iterable[HostParameters]) -> Site:
@@ -163,7 +159,6 @@ class Transition:
         return stages
 
     def table(self) -> pd.DataFrame:
-        """Return `actions` as a table."""
         return pd.DataFrame(self.actions(), columns=["host", "role", "change"])
 
     def actions(self) -> list[tuple[str, Role, str]]:

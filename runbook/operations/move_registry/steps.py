@@ -71,7 +71,6 @@ def all_tags(registry: Registry, directory: StorageDirectory, expected: Collecti
 
 
 def conflicts(source: Tags, target: Tags) -> Conflicts:
-    """Return the tags that a copy from `source` would overwrite in `target`."""
     return {tag: (target[tag], source[tag]) for tag in sorted(source.keys() & target) if source[tag] != target[tag]}
 
 

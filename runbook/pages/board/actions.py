@@ -58,7 +58,6 @@ class _BoardStep[State](ApiStep[Marathon, State]):
         return tuple(require_whole_data(self.site, client, client.app(name)))
 
     def _note_deployment(self, deployment: str | None) -> None:
-        """Record the deployment that carries out the change."""
         if deployment:
             emit_note(Note.detail(f"{self.label}: deployment {deployment} started"))
 

@@ -151,7 +151,6 @@ class AppPage:
             self._app_source.refresh()
 
     def enable(self, enabled: bool) -> None:
-        """Enable or disable the buttons of all actions."""
         for widget in (*self._buttons, self._kill):
             widget.disabled = not enabled
 
@@ -245,7 +244,6 @@ class AppPage:
                 self._output.text = error.message if error else source.reading.data or ""
 
     def _on_follow(self) -> None:
-        """Stop or resume following the output."""
         with self._lock:
             source, self._output_source = self._output_source, None
             self._following.description = self._labels("follow")

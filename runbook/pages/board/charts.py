@@ -20,7 +20,6 @@ _OTHERS = "…"
 
 
 def draw(chart: Chart) -> str:
-    """Return a chart as SVG."""
     return chart.svg()
 
 

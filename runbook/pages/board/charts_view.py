@@ -47,7 +47,6 @@ class ChartsView:
             self._request_drawing()
 
     def close(self) -> None:
-        """End the thread."""
         self._worker.close()
 
     def _request_drawing(self) -> None:

@@ -76,7 +76,6 @@ def _format_minutes(seconds: float) -> str:
 
 
 def problems(readings: Iterable[Reading[Any]]) -> Markup:
-    """Return the errors of all sources."""
     messages = {reading.error.message: reading.error for reading in readings if reading.error}
     return Markup("").join(map(error, messages.values()))
 
@@ -94,12 +93,10 @@ def causes(diagnosis: Diagnosis, labels: Labels) -> Markup:
 
 
 def heading(text: str) -> Markup:
-    """Return the heading of a table or a chart."""
     return Markup("<h3>{}</h3>").format(text)
 
 
 def title(text: str) -> ipywidgets.HTML:
-    """Return a heading as a widget."""
     return ipywidgets.HTML(heading(text))
 
 
@@ -108,7 +105,6 @@ def _format_number(value: int | None) -> str:
 
 
 def members(ensemble: Sequence[EnsembleMember], labels: Labels) -> Markup:
-    """Return an HTML table of the ensemble's members."""
     rows = []
     for member in ensemble:
         if member.error:
@@ -135,7 +131,6 @@ def masters(state: MastersState, labels: Labels) -> Markup:
 
 
 def marathons(state: MarathonState, labels: Labels) -> Markup:
-    """Return an HTML table of Marathon's instances."""
     rows = [
         (view.name, badge(instance_state(view)), "", "")
         if view.problem

@@ -24,7 +24,6 @@ from runbook.views.tables import Table
 
 
 def tabulate(site: Site, name: PanelName, data: Any) -> Table:
-    """Return the data of a panel's source as a table."""
     return _TABLES[name](site, data)
 
 

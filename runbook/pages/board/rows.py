@@ -38,7 +38,6 @@ def _format_count(number: float) -> str:
 
 
 def slave_columns(labels: Labels) -> Sequence[Column]:
-    """Return the columns for `slave_rows`."""
     return (
         Column(labels("host"), 14),
         Column(labels("state"), 11, "state"),
@@ -88,7 +87,6 @@ def _build_megabytes_share(used: float, total: float) -> Share:
 
 
 def task_columns(labels: Labels) -> Sequence[Column]:
-    """Return the columns for `task_rows`."""
     return (
         Column(labels("app"), 18),
         Column(labels("task"), 26, "mono"),
@@ -130,7 +128,6 @@ def _format_ports(ports: PortRanges) -> str:
 
 
 def app_columns(labels: Labels) -> Sequence[Column]:
-    """Return the columns for `app_rows`."""
     return (
         Column(labels("app"), 22),
         Column(labels("state"), 12, "state"),
@@ -210,7 +207,6 @@ def _shorten_iso_time(time: str | None) -> str:
 
 
 def deployment_columns(labels: Labels) -> Sequence[Column]:
-    """Return the columns for `deployment_rows`."""
     return (
         Column(labels("app"), 26),
         Column(labels("step"), 8),
@@ -239,7 +235,6 @@ def deployment_rows(marathon: MarathonState) -> Sequence[Row]:
 
 
 def container_columns(labels: Labels) -> Sequence[Column]:
-    """Return the columns for `container_rows`."""
     return (
         Column(labels("host"), 12),
         Column(labels("app"), 14),
@@ -276,7 +271,6 @@ def repository_columns(labels: Labels) -> Sequence[Column]:
 
 
 def repository_rows(registry: RegistryState) -> Sequence[Row]:
-    """Return a row for each repository."""
     return [(item.name, item.name, item.tags, item.size, item.newest) for item in registry]
 
 
@@ -290,7 +284,6 @@ def event_columns(labels: Labels) -> Sequence[Column]:
 
 
 def event_rows(events: Sequence[MarathonEvent]) -> Sequence[Row]:
-    """Return a row for each event, in the given order."""
     return [(str(place), item.time, item.kind, item.app, item.text) for place, item in enumerate(events)]
 
 

@@ -35,7 +35,6 @@ class Reading[Data]:
         return None if self.error else self.data
 
     def age(self, now: float) -> float | None:
-        """Return the age of the data in seconds."""
         return None if self.read_at is None else max(0.0, now - self.read_at)
 
 
@@ -73,7 +72,6 @@ class Source[Data]:
         self._thread = threading.Thread(target=self._poll_until_closed, name=f"board {name}", daemon=True)
 
     def start(self) -> None:
-        """Begin to read."""
         self._thread.start()
 
     def refresh(self) -> None:

@@ -49,13 +49,11 @@ def repository_heading(content: RepositoryContent | None, reading: bool) -> Mark
 
 
 def tag_columns() -> Markup:
-    """Return the heading of the list of tags."""
     titles = _format_tag_line("tag", "digest", "size", "layers", "created (UTC)", "same image")
     return Markup('<div class="rc-columns-head" aria-hidden="true">{}</div>').format(titles)
 
 
 def tag_row(content: RepositoryContent, tag: str) -> str:
-    """Return the text of a tag in the list of tags."""
     manifest, config = content.manifests.get(tag), content.config(tag)
     if manifest is None:
         return _format_tag_line(tag, "unreadable" if tag in content.errors else "…", "", "", "", "")

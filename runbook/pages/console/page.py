@@ -132,7 +132,6 @@ class ConsolePage:
         ).add_class("rc-page")
 
     def stop(self) -> None:
-        """Stop reading."""
         for worker in self._workers:
             worker.close()
 

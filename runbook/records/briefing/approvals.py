@@ -10,7 +10,6 @@ from runbook.views.lines import Line
 
 
 def lines(record: ShownRecord) -> Iterator[Line]:
-    """Yield a line for each way in which gates were approved."""
     by_approval: dict[str, dict[str, None]] = {}
     for section in (record.only or record.history).sections:
         for gate in section.gates:

@@ -346,7 +346,6 @@ def _adapt_to_marathon(
 
 
 def _build_difference(restore: AppRestore) -> Difference:
-    """Return the plan's row for one app."""
     return Difference(
         "marathon",
         f"app {restore.app.id}",

@@ -12,7 +12,6 @@ from runbook.services.marathon.normal_form import port_mappings_of
 
 
 def holders(apps: Iterable[App]) -> dict[int, str]:
-    """Return, by service port, the id of an app that uses the port."""
     return {port: app["id"] for app in apps for port in _list_service_ports(app) if port}
 
 
@@ -38,7 +37,6 @@ def successors(saved: App, current: App | None, taken: Collection[int], reserved
 
 
 def replaced(saved: App, successors: Mapping[int, int]) -> App:
-    """Return a copy of a definition in which each service port in `successors` is replaced."""
     app = deepcopy(saved)
     for field, entries in (("servicePort", port_mappings_of(app)), ("port", app.get("portDefinitions"))):
         for entry in entries or ():

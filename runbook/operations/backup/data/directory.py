@@ -120,7 +120,6 @@ class DirectoryState:
 
     @property
     def is_mount_point(self) -> bool:
-        """Whether a file system is mounted at the directory itself."""
         return self.disk.mount == self.resolved
 
 
@@ -150,7 +149,6 @@ class AppDirectory:
         return f"{self.host}:{self.path}"
 
     def contains(self, other: AppDirectory) -> bool:
-        """Return whether `other` is this directory, or lies below it."""
         return self.host == other.host and PurePosixPath(other.path).is_relative_to(self.path)
 
     def archive_script(self, *, listed: bool = False) -> str:

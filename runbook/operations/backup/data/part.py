@@ -241,7 +241,6 @@ class DataPart(RestorablePart):
         return reasons
 
     def _select_stand_ins(self, backup: Backup, targets: Sequence[DataTarget]) -> list[StandIn]:
-        """Return the stand-ins that are among the targets."""
         volumes = {(target.directory.host, target.volume) for target in targets if not target.obstacle}
         return [item for item in list_stand_ins(backup).values() if (item.host, item.volume) in volumes]
 

@@ -183,5 +183,4 @@ class DataSaver:
 
 
 def _measure_free_space(root: Path) -> int:
-    """Return the free bytes on the disk that has the store, or would get it."""
     return shutil.disk_usage(next(path for path in (root, *root.absolute().parents) if path.exists())).free

@@ -81,7 +81,6 @@ def find_persistent_volumes(host: HostFacts, work_dir: str, app: str) -> list[st
 
 
 def is_persistent_volume(path: str) -> bool:
-    """Return whether a path is that of a persistent volume of Marathon."""
     return bool(_PERSISTENT.search(path)) and "/../" not in path
 
 

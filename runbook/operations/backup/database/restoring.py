@@ -316,7 +316,6 @@ class DatabaseRestore:
 
 
 def _list_databases_with_tables(plan: DatabasePlan) -> set[str]:
-    """Return the databases that had a table with rows before the restore."""
     return {item.database for item, state in plan.current.items() if state.has_rows}
 
 

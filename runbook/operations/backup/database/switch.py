@@ -229,5 +229,4 @@ class TableSwitch:
 
 
 def _build_alter_statement(table: ItemState, clause: str) -> str:
-    """Return the ALTER TABLE statement that applies `clause` to the staged copy of a table."""
     return f"ALTER TABLE {staged(table.item).sql} {', '.join([clause, *float_defaults(table)])};"

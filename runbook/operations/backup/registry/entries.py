@@ -110,7 +110,6 @@ def _save_blob(registry: Registry, repositories: Iterable[str], digest: str, wri
 
 
 def entry_name(kind: str, digest: str) -> str:
-    """Return the name of the entry for a digest. `kind` is `manifests` or `blobs`."""
     return f"registry/{kind}/{digest.replace(':', '/')}"
 
 

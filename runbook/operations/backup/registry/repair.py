@@ -35,7 +35,6 @@ class RegistryRepair:
         self.failures: dict[ImageName, str] = {}
 
     def replace_files(self, images: Sequence[ImageDrift]) -> None:
-        """Replace the damaged files of these images on the host."""
         self._run_for_each_image("repair blobs", images, self._replace_files)
 
     def push(self, images: Sequence[ImageDrift]) -> None:

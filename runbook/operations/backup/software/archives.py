@@ -52,7 +52,6 @@ docker save {name} || exit
 
 
 def zookeeper_file(version: str) -> str:
-    """Return the path of ZooKeeper's archive in the part."""
     return f"zookeeper/zookeeper-{re.sub(r'[^0-9A-Za-z.-]', '_', version)}.tar.gz"
 
 
@@ -96,7 +95,6 @@ def _save_files(harvest: Harvest, hosts: Hosts, host: str, file: str, title: str
 
 
 def image_script(image: UsedImage) -> str:
-    """Return the sh text that prints the archive of an image."""
     return _IMAGE.format(name=quote(image.tag or image.id), id=quote(image.id))
 
 

@@ -20,7 +20,6 @@ COUNT = "files"
 
 
 def entry_name(file: str) -> str:
-    """Return the name in a backup of a path in the part."""
     return f"{PART}/{file}"
 
 

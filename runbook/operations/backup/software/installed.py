@@ -27,7 +27,6 @@ class InstalledFiles:
 
     @classmethod
     def of_package(cls, name: str, version: str) -> InstalledFiles:
-        """Return the files of a package of dpkg."""
         return cls(f"package {name}", version, f"dpkg-query -L {quote(name)}")
 
     @classmethod

@@ -51,7 +51,6 @@ class PackageInUse:
 
     @classmethod
     def of(cls, build: PackageBuild) -> PackageInUse:
-        """Return the fields of an installed build that a backup stores."""
         return cls(build.name, build.version, build.arch, build.digest, build.build_host == REBUILT)
 
     def __str__(self) -> str:
@@ -77,7 +76,6 @@ class UsedImage:
 
     @classmethod
     def of(cls, identity: str, name: str) -> UsedImage:
-        """Return the image with this id, which was started by `name`."""
         if not name or "@" in name or identity.removeprefix("sha256:").startswith(name.removeprefix("sha256:")):
             return cls(identity, "")
         return cls(identity, familiar(name if ":" in name.rpartition("/")[2] else f"{name}:latest"))
@@ -149,7 +147,6 @@ class HostSoftware:
 
     @property
     def packages(self) -> frozenset[PackageInUse]:
-        """All packages of `needs`."""
         return frozenset().union(*self.needs.values())
 
 
@@ -251,13 +248,11 @@ def _add_zookeeper(software: HostSoftware, facts: HostFacts, home: str) -> HostS
 
 
 def packages_of(site: Site, host: HostParameters) -> list[str]:
-    """Return the names of the packages that the roles of a host install."""
     site = site.on(host)
     return sorted({site.value(parameter) for role in host.roles if (parameter := ROLES[role].package)})
 
 
 def _find_providers(host: HostFacts, capabilities: Iterable[str]) -> list[PackageBuild]:
-    """Return the installed packages that provide any of the capabilities, sorted."""
     # rpm itself provides `rpmlib(…)`, and cannot be asked for a condition in brackets.
     names = sorted({name for name in capabilities if not name.startswith(("rpmlib(", "("))})
     if not names:

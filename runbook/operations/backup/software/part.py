@@ -145,7 +145,6 @@ def _describe_counts(packages: int, has_zookeeper: bool, images: int) -> str:
 
 
 def _list_needed_items(site: Site) -> set[str]:
-    """Return the items that the roles of a site need."""
     items = {f"package {name}" for host in site.hosts for name in inventory.packages_of(site, host)}
     if site.having("zookeeper"):
         items.add(_ZOOKEEPER_ITEM)

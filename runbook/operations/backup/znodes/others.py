@@ -43,12 +43,10 @@ _PREFIX, _SUFFIX = "znodes/others", ".jsonl"
 
 
 def name_entry(root: str) -> str:
-    """Return the entry of the tree at a path."""
     return f"{_PREFIX}{root}{_SUFFIX}"
 
 
 def list_saved(backup: Backup) -> list[str]:
-    """Return the paths of the trees in a backup."""
     return [name.removeprefix(_PREFIX).removesuffix(_SUFFIX) for name in backup.names(f"{_PREFIX}/")]
 
 

@@ -438,7 +438,6 @@ class MarathonZnodes(RestorablePart):
 
 
 def _join_summaries(own: dict[str, Any], others: dict[str, Any]) -> dict[str, Any]:
-    """Return the summary of the part from that of Marathon's znodes and that of the other trees."""
     joined = own | {"text": own["text"] + others["text"], "holds": sorted([*own["holds"], *others["holds"]])}
     return joined | {"lacks": others["lacks"]} if others["lacks"] else joined
 

@@ -84,7 +84,6 @@ class ZnodePipeline:
             yield answer
 
     def ask_all(self, *requests: Any) -> list[Any]:
-        """Like `ask`, but return all answers."""
         return list(self.ask(requests))
 
     def exists(self, path: str) -> bool:

@@ -60,7 +60,6 @@ class SavedZnode:
 
 
 def parsed(chunks: Iterable[bytes]) -> Iterator[SavedZnode]:
-    """Yield the znodes in the lines of a backup."""
     rest = b""
     for chunk in chunks:
         *lines, rest = (rest + chunk).split(b"\n")

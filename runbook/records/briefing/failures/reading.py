@@ -279,7 +279,6 @@ def _is_related(finding: Finding, failures: Sequence[Failure], hosts: set[str]) 
 
 
 def _build_finding_failure(finding: Finding, shown: str) -> Failure:
-    """Return a finding as a Failure whose message is its cause and the evidence `shown`."""
     message = f"{finding.cause}\n{shown}".strip()
     if finding.severity != Severity.PROBLEM:
         message = f"{finding.severity}: {message}"

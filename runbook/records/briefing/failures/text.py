@@ -152,7 +152,6 @@ def next_command(record: ShownRecord, failures: Sequence[Failure]) -> str:
 
 
 def _build_resume_command(record: ShownRecord) -> str:
-    """Return the `runbook apply` or `runbook operate` command that resumes this record."""
     operation = record.history.operation
     command = f"operate {operation}" if operation else "apply"
     return f"runbook {command} --resume {record.argument}"
