@@ -13,7 +13,7 @@ lazy import msgspec
 lazy from rich.table import Table
 lazy from rich.text import Text
 
-from runbook.cli.common import DIRECTORY, FILE, echo, json_option, print_json, print_table, telling_waits
+from runbook.cli.common import DIRECTORY, FILE, combined, echo, json_option, print_json, print_table, telling_waits
 from runbook.cli.path_types import ANY_PATH
 lazy from runbook.export import compare as probes
 lazy from runbook.export import run
@@ -26,9 +26,14 @@ _sources = click.argument("paths", metavar="SOURCE...", nargs=-1, required=True,
 _identities = click.option(
     "--identity", "identities", type=FILE, multiple=True, help="Private key that decrypts the backup."
 )
-_to = click.option("--to", type=DIRECTORY, required=True, help="A new or empty directory, or an earlier export.")
-_strict = click.option("--strict", is_flag=True, help="Exit with status 3 unless every field is mapped exactly.")
-_details = click.option("--details", is_flag=True, help="Print every app with all its remarks, secrets and addresses.")
+_export_options = combined(
+    _sources,
+    click.option("--to", type=DIRECTORY, required=True, help="A new or empty directory, or an earlier export."),
+    click.option("--strict", is_flag=True, help="Exit with status 3 unless every field is mapped exactly."),
+    click.option("--details", is_flag=True, help="Print every app with all its remarks, secrets and addresses."),
+    _identities,
+    json_option,
+)
 
 
 @click.group()
@@ -41,12 +46,7 @@ def export() -> None:
 
 
 @export.command()
-@_sources
-@_to
-@_strict
-@_details
-@_identities
-@json_option
+@_export_options
 def kubernetes(**options: Any) -> None:
     """Write a file for each app, a kustomization, and a report on every field.
 
@@ -56,12 +56,7 @@ def kubernetes(**options: Any) -> None:
 
 
 @export.command()
-@_sources
-@_to
-@_strict
-@_details
-@_identities
-@json_option
+@_export_options
 def compose(**options: Any) -> None:
     """Write a file for each app, compose.yaml, and a report on every field.
 

@@ -1,6 +1,6 @@
 """The options with which `runbook rollout` and `runbook operate` answer gates."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 import click
@@ -9,7 +9,7 @@ from runbook.cli import completion
 from runbook.cli.common import combined
 lazy from runbook.run.approvals.reviewed_plan import ReviewedPlan
 
-_OPTIONS = (
+gate_options = combined(
     click.option(
         "--approve",
         metavar="GATE",
@@ -28,10 +28,6 @@ _OPTIONS = (
     click.option("--yes", is_flag=True, help="Approve all gates."),
     click.option("--no-input", is_flag=True, help="Do not ask on the terminal: refuse gates that are not approved."),
 )
-
-
-def gate_options(command: Callable[..., None]) -> Callable[..., None]:
-    return combined(*_OPTIONS)(command)
 
 
 def with_plan(options: Mapping[str, Any], *, resumed: bool = False, site_named: bool = False) -> dict[str, Any]:

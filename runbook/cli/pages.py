@@ -1,33 +1,26 @@
 """`runbook board` and `runbook console`: pages for the browser."""
 
-from collections.abc import Callable
 from pathlib import Path
 
 import click
 
-from runbook.cli.common import mode_option, reason_option, site_argument
+from runbook.cli.common import combined, mode_option, reason_option, site_argument
 lazy from runbook.engine.modes import Mode
 lazy from runbook.pages import server
 lazy from runbook.pages.board.served import BOARD
 lazy from runbook.pages.console.served import CONSOLE
 
-
-def _add_page_options(command: Callable[..., None]) -> Callable[..., None]:
-    for decorate in (
-        reason_option,
-        mode_option("plan shows what an action would do; apply asks and does it.", "apply"),
-        click.option(
-            "--port", type=click.IntRange(1, 65535), default=8866, show_default=True, help="Port to listen on."
-        ),
-        click.option("--bind", metavar="ADDRESS", default="127.0.0.1", show_default=True, help="Address to listen on."),
-        site_argument,
-    ):
-        command = decorate(command)
-    return command
+_page_options = combined(
+    site_argument,
+    click.option("--bind", metavar="ADDRESS", default="127.0.0.1", show_default=True, help="Address to listen on."),
+    click.option("--port", type=click.IntRange(1, 65535), default=8866, show_default=True, help="Port to listen on."),
+    mode_option("plan shows what an action would do; apply asks and does it.", "apply"),
+    reason_option,
+)
 
 
 @click.command()
-@_add_page_options
+@_page_options
 def console(site: Path, bind: str, port: int, mode: str, reason: str | None = None) -> None:
     """Serve a web page to manage SITE's registry.
 
@@ -37,7 +30,7 @@ def console(site: Path, bind: str, port: int, mode: str, reason: str | None = No
 
 
 @click.command()
-@_add_page_options
+@_page_options
 @click.option(
     "--language", type=click.Choice(["en", "zh"]), default="en", show_default=True, help="Language of the labels."
 )

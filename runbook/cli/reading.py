@@ -41,14 +41,13 @@ from runbook.views.terminal import SafeConsole
 lazy from runbook._util.wording import plural
 lazy from runbook.engine.outcomes import INTERRUPTED, Outcome
 lazy from runbook.errors import RecordError
-lazy from runbook.records import crate, index, listing, query, record
+lazy from runbook.records import crate, index, listing, query
 lazy from runbook.records import record as records
 lazy from runbook.records.difference import compare
 lazy from runbook.records.history import History
 lazy from runbook.records.host_history import ChangeFilter, may_have_changes
 lazy from runbook.records.listing import FINDINGS, RecordRow
 lazy from runbook.records.pruning import Pruning
-lazy from runbook.records.record import history_of
 lazy from runbook.records.terminal import Selection, data, heading, lines
 
 COUNTS = ("changed", "failed", "checks", "drift")
@@ -151,7 +150,7 @@ def _read_histories(outputs: Path, rows: Iterable[RecordRow]) -> Iterator[tuple[
     """Yield the records that can be read, and warn of the others: an audit must not miss them silently."""
     for row in (row for row in rows if not row.problem):
         try:
-            yield row, history_of(outputs / row.record)
+            yield row, records.history_of(outputs / row.record)
         except RecordError as error:
             echo(f"warning: left out: {error.message}", err=True)
 
@@ -185,7 +184,7 @@ def _print_list(rows: Sequence[RecordRow]) -> None:
     cells = [[*map(_format_cell, _list_cells(row))] for row in rows]
     widths = [max(map(cell_len, column)) for column in zip_longest(HEADINGS, *cells, fillvalue="")]
     count = _count_fitting_columns(widths, console.width)
-    if _are_printable(cells) and count > HEADINGS.index("ran"):
+    if all(text.isprintable() for row in cells for text in row) and count > HEADINGS.index("ran"):
         lines = _align_columns((HEADINGS, *cells), widths[:count])
         console.print(Text(lines[0], "table.header"))
         click.echo("".join(f"{line}\n" for line in lines[1:]), nl=False)
@@ -205,10 +204,6 @@ def _print_list(rows: Sequence[RecordRow]) -> None:
 def _name_missing_columns(shown: int) -> None:
     if shown < len(HEADINGS):
         click.echo(f"no room for: {', '.join(HEADINGS[shown:])}; a pipe or --json has them")
-
-
-def _are_printable(rows: Sequence[Sequence[str]]) -> bool:
-    return all(text.isprintable() for row in rows for text in row)
 
 
 def _count_fitting_columns(widths: Sequence[int], room: int) -> int:
@@ -364,7 +359,7 @@ def prune_records(outputs: Path, keep: datetime, yes: bool, as_json: bool) -> No
     """
     close_dead(outputs)
     pruning = Pruning.of(outputs, keep)
-    count = f"{len(pruning.directories)} of {plural(len(record.all_of(outputs)), 'record')}"
+    count = f"{len(pruning.directories)} of {plural(len(records.all_of(outputs)), 'record')}"
     click.echo(f"cut-off: closed before {keep.isoformat(' ', 'seconds')}; {count} to remove", err=True)
     if pruning.obstacle:
         click.echo(pruning.obstacle, err=True)

@@ -81,7 +81,7 @@ def record_verify(
             _print_verification(result, is_signed, lines)
     anchored = None
     if anchors is not None:
-        audit = _audit_anchors(anchors, path if record_directories else records.parent_of(path))
+        audit = AnchorAudit.of(Site.load(anchors), path if record_directories else records.parent_of(path))
         good = good and audit.ok
         anchored = {"ok": audit.ok, "notes": list(audit.lines())}
         if not as_json:
@@ -111,11 +111,6 @@ def _build_verification_data(result: Verification, is_signed: bool, signatures: 
         "unverified": result.unverified,
         "notes": [*signatures, *result.notes],
     }
-
-
-def _audit_anchors(site: Path, outputs: Path) -> AnchorAudit:
-    """Read the digests that rollouts left on the site's hosts (anchors), and return their comparison with `outputs`."""
-    return AnchorAudit.of(Site.load(site), outputs)
 
 
 @record.command("sign")

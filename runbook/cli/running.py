@@ -7,7 +7,7 @@ a *record*: a directory below `outputs/` with its journal and its executed noteb
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -32,7 +32,7 @@ lazy from runbook.site import settings
 FIXED = ("chapters", "mode", "from", "to", "hosts", "outputs", "active_checks", "retry_failed")
 """Options that cannot be changed when a rollout is resumed."""
 
-_SCOPE_OPTIONS = (
+_scope_options = combined(
     click.option(
         "--parallel",
         "max_concurrency",
@@ -65,7 +65,7 @@ _SCOPE_OPTIONS = (
         help="Resume even if the parameters or notebooks changed; all sections run again.",
     ),
 )
-_RECORD_OPTIONS = (
+record_options = combined(
     reason_option,
     click.option("--outputs", type=DIRECTORY, help="Directory for the record.  [default: outputs]"),
     click.option("--notebooks", type=DIRECTORY, help="Directory of the notebooks.  [default: notebooks]"),
@@ -86,16 +86,7 @@ _RECORD_OPTIONS = (
     click.option("-v", "--verbose", is_flag=True, help="Show every section, check and note, and whole diffs and logs."),
     click.option("--json", "as_json", is_flag=True, help="Print the result as one JSON object, and nothing else."),
 )
-
-
-def run_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Decorate a click command with the options for concurrency, rollback, resuming, the record and the output."""
-    return combined(*_SCOPE_OPTIONS, *_RECORD_OPTIONS)(command)
-
-
-def record_options(command: Callable[..., None]) -> Callable[..., None]:
-    """Decorate a click command that cannot be resumed with the options for the record and the output."""
-    return combined(*_RECORD_OPTIONS)(command)
+run_options = combined(_scope_options, record_options)
 
 
 def given_options(ctx: click.Context, names: Collection[str]) -> dict[str, Any]:

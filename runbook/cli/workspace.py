@@ -171,9 +171,8 @@ def _format_given_flags(names: Set[str]) -> str:
 
 def _write_timers(directory: Path, site_file: Path, install: bool, test_alarm: bool) -> None:
     """Write a site's systemd units and, with `install`, install and start them. Print the next step."""
-    if flags := _format_given_flags(
-        click.get_current_context().params.keys() - {"directory", "timers", "install", "test_alarm"}
-    ):
+    others = click.get_current_context().params.keys() - {"directory", "timers", "install", "test_alarm"}
+    if flags := _format_given_flags(others):
         raise click.UsageError(f"--timers takes all settings from SITE: remove {flags}")
     if install:
         installing.require_systemd()
