@@ -265,7 +265,7 @@ def show_record(
     """
     history = records.history_of(record)
     changed |= scripts and not (failed or verbose or as_json)  # the steps that are ok have no script
-    selection = Selection(hosts or None, changed, failed, scripts)
+    selection = Selection(hosts, changed, failed, scripts)
     if as_json:
         print_json(data(history, selection))
         return

@@ -11,12 +11,11 @@ from runbook.engine.outcomes import Outcome
 from runbook.engine.typed_events import (
     CheckEvent,
 )
-from runbook.records import journal, record
+from runbook.records import record
 from runbook.records.coverage import Coverage
 from runbook.records.expected_gates import expected_approvals
 from runbook.records.history import History
 from runbook.records.section_history import describe_gate, expected_gates
-lazy from runbook.records import results
 
 NOT_STARTED, RUNNING, UNKNOWN, UNHEALTHY = "not started", "running", "unknown", "unhealthy"
 """The states of a site besides the outcomes of records. `unhealthy`: the run succeeded, but the cluster got worse."""
@@ -84,12 +83,12 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
             sha256,
             changed=counts["changed"],
             differing=counts["would_change"] + counts.get("may_change", 0),
-            causes=tuple(dict.fromkeys(_list_causes(history, directory))),
+            causes=tuple(dict.fromkeys(_list_causes(history))),
             gates=tuple(map(describe_gate, expected_gates(history.sections))),
             costs=tuple(map(str, expected_approvals(history.sections))),
             limits=(*history.unknown, *Coverage.of(history).lines()),
             versions={program: sorted(values) for program, values in versions.items()},
-            change_started=history.outcome.is_failure and _has_started_change(directory),
+            change_started=history.outcome.is_failure and any(section.begun for section in history.sections),
         )
 
     @property
@@ -103,16 +102,12 @@ def worst(statuses: Iterable[int]) -> int:
     return max(statuses, key=STATUSES.index, default=0)
 
 
-def _has_started_change(directory: Path) -> bool:
-    return any(entry["event"] == "change_started" for entry in journal.read(directory / journal.NAME))
-
-
 def _name_chapter(number: str) -> str:
     """Return `chapter 0`, since a bare number reads as a count; for an operation, its name."""
     return f"chapter {number}" if is_chapter_number(number[:1]) else number
 
 
-def _list_causes(history: History, directory: Path) -> Iterator[str]:
+def _list_causes(history: History) -> Iterator[str]:
     """Yield a line, without host names, for each step that differs, failed check, and finding of drift."""
     for section in (section for chapter in history.last_runs for section in chapter.counted):
         place = f"{section.number} {section.title}".strip()
@@ -123,11 +118,10 @@ def _list_causes(history: History, directory: Path) -> Iterator[str]:
             elif outcome is Outcome.FAILED and isinstance(event, CheckEvent):
                 yield f"{place}: does not hold: {event.name}"
         if section.drift:
-            yield from _read_finding_causes(directory, section.number) or [place]
+            yield from _list_finding_causes(history, section.number) or [place]
 
 
-def _read_finding_causes(directory: Path, section: str) -> list[str]:
+def _list_finding_causes(history: History, section: str) -> list[str]:
     """Return the causes of the findings with which a section of an operation has reported its drift."""
-    reported = results.of_last_attempt(journal.read(directory / journal.NAME))
-    findings = (result for result in reported if (result["section"], result["kind"]) == (section, "findings"))
+    findings = (result for result in history.results if (result["section"], result["kind"]) == (section, "findings"))
     return [row["cause"] for result in findings for row in result["rows"]]

@@ -1,6 +1,6 @@
 """Checks of an operation's arguments that its model cannot make, because they relate several values or files."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from types import TracebackType
 from typing import Annotated, Self
 
@@ -10,8 +10,7 @@ from pydantic_core import PydanticCustomError
 from runbook._util.paths import from_notebook
 from runbook.errors import ParameterError, Problem
 from runbook.site import HostParameters, Site
-from runbook.site.arguments import NOTEBOOK, InputFile, above_zero, named_hosts, validated
-from runbook.site.schema import Parameters
+from runbook.site.arguments import NOTEBOOK, InputFile, named_hosts
 from runbook.site.values import refusal
 
 
@@ -39,21 +38,8 @@ class Validation:
         if self.problems and error is None:
             raise ParameterError(self.problems)
 
-    @staticmethod
-    def model[ArgumentsT: Parameters](kind: type[ArgumentsT], given: Mapping[str, object]) -> ArgumentsT:
-        """Validate arguments that name no hosts against the model `kind`, and return it. Raises ParameterError."""
-        return validated(kind, given)
-
     def refuse(self, name: str, message: str, hint: str) -> None:
         self.problems.append(Problem(NOTEBOOK, 0, name, message, hint))
-
-    def number(self, name: str, value: object) -> float:
-        """Return `value` if it is a number above 0. Otherwise add a problem, and return 0."""
-        try:
-            return above_zero(value)
-        except PydanticCustomError as error:
-            self.add(name, error)
-            return 0
 
     def hosts(
         self, name: str, value: object, known: Sequence[HostParameters], noun: str = "host", *, required: bool = False

@@ -247,7 +247,6 @@ def matches(
     site: str | None = None,
     mode: str | None = None,
     outcome: str | None = None,
-    host: str | None = None,
     since: datetime | None = None,
     until: datetime | None = None,
 ) -> bool:
@@ -256,7 +255,6 @@ def matches(
     return (
         outcome in (None, row.outcome, row.outcome_text)
         and all(value in (None, getattr(row, name)) for name, value in given.items())
-        and (host is None or host in row.hosts)
         and (since is None or bool(row.started and datetime.fromisoformat(row.started) >= since))
         and (until is None or bool(row.started and datetime.fromisoformat(row.started) < until))
     )

@@ -4,7 +4,7 @@ A result has a `caption`, and `columns` and `rows` unless the caption is all. St
 """
 
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import asdict
 from typing import Any
 
@@ -13,7 +13,6 @@ import pandas as pd
 from runbook import events
 from runbook.engine.checks import CheckResult
 from runbook.engine.results import ApplyResult
-from runbook.records.journal import Entry
 from runbook.secrets import mask, mask_data
 from runbook.site.values import shortened
 from runbook.views.findings import ComparedFindings, Findings
@@ -105,14 +104,3 @@ def _tabulate_fullest_gauges(headroom: Headroom) -> pd.DataFrame:
             nearest = {"nearest": gauge.subject, "value": gauge.value, "% of limit": round(100 * gauge.share, 1)}
             rows[gauge.name] = {"what": gauge.name, "measured": count, **nearest}
     return pd.DataFrame(rows.values())
-
-
-def of_last_attempt(entries: Iterable[Entry]) -> list[Entry]:
-    """Return the results among the entries of a journal. Those of earlier attempts may be out of date."""
-    results: list[Entry] = []
-    for entry in entries:
-        if entry["event"] == "attempt_started":
-            results.clear()
-        elif entry["event"] == EVENT:
-            results.append({name: value for name, value in entry.items() if name not in ("event", "seq", "prev")})
-    return results

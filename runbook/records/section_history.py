@@ -121,11 +121,6 @@ class SectionHistory:
         return [item for item in self.executions.all if item.step == OWN_COMMAND and item.stage in sent]
 
     @property
-    def completed(self) -> bool:
-        """Whether the section ended well and left nothing out: a resumed rollout does not run it again."""
-        return self.ended_well and not self.omissions
-
-    @property
     def worst(self) -> Outcome:
         """The outcome that follows from its steps, checks and refused gates, whatever the section reported."""
         return outcomes.of_section((*self.results, *self.refusals), self.mode)

@@ -31,11 +31,11 @@ HOSTS = 12
 class Selection:
     """A filter for a record's events: all of them, or only those on some hosts, the changes, or the failures.
 
-    host: one name, or several. scripts: whether scripts and requests are shown, with their outputs.
+    hosts: without any, all. scripts: whether scripts and requests are shown, with their outputs.
     machines: returns the machines that a step concerns, besides its `host`.
     """
 
-    host: str | tuple[str, ...] | None = None
+    hosts: tuple[str, ...] = ()
     changed: bool = False
     failed: bool = False
     scripts: bool = False
@@ -54,9 +54,7 @@ class Selection:
         return self._has_host(step.host) or any(map(self._has_host, self.machines(step)))
 
     def _has_host(self, host: str) -> bool:
-        if isinstance(self.host, tuple):
-            return host in self.host
-        return self.host in (None, host)
+        return not self.hosts or host in self.hosts
 
     def of(self, section: SectionHistory) -> SelectedEvents | None:
         """Return the selected events of a section; None if the section itself is left out."""

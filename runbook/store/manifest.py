@@ -117,19 +117,6 @@ class BackupManifest(msgspec.Struct, frozen=True):
         """The apps whose data directories the backup has."""
         return set(self.parts.get("data", {}).get("apps", ()))
 
-    def covers(self, other: BackupManifest) -> bool:
-        """Return whether this backup is of the site of `other`, and is known to have all that `other` can restore."""
-
-        def covered(part: str) -> bool:
-            """Return whether this backup has all items of the other's part, or that part is unusable anyway."""
-            own, theirs = self.health(part), other.health(part)
-            has_all = (
-                own.holds >= theirs.holds and own.filled >= theirs.filled and theirs.unlisted in ("", own.unlisted)
-            )
-            return not theirs.is_usable or (own.is_usable and has_all)
-
-        return self.site == other.site and all(map(covered, other.parts))
-
     def serialize(self) -> bytes:
         """Return the content of manifest.json."""
         text = json.dumps(msgspec.to_builtins(self, order="deterministic"), indent=1, ensure_ascii=False)

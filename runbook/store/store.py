@@ -166,11 +166,6 @@ class Store(StoreDirectory):
         """Return which of the readable `backups` must stay, and which have last copies. Raises BackupError."""
         return Retention.of(backups, unfinished_restores(self), read_ledgers(self, backups, volatile or {}))
 
-    def protected(self) -> set[str]:
-        """Return the names of the backups that `remove` refuses, unless it is given the items that may be lost."""
-        retention = self.retention(self.backups()[0])
-        return {*retention.protected, *retention.last_copies}.intersection(self.ids())
-
     def remove(
         self,
         names: Sequence[str],

@@ -84,11 +84,11 @@ def known_paths(site: Site) -> tuple[str, ...]:
     )
 
 
-def archive_script(site: Site, more: Iterable[str] = (), *, listed: bool = False) -> str:
+def archive_script(site: Site, more: Iterable[str] = ()) -> str:
     """Return the sh text that prints the archive of the known paths, and of `more`.
 
     It follows the links in `more`, and conf_dir, which Hadoop's distribution makes one.
-    `listed`: begin with the list of its files, for `archives.counted`.
+    It begins with the list of its files, for `archives.counted`.
     """
     known, more = known_paths(site), tuple(more)
     paths = [f"{path}/." if path == site.zookeeper.conf_dir else path for path in known]
@@ -97,7 +97,7 @@ def archive_script(site: Site, more: Iterable[str] = (), *, listed: bool = False
     )
     excluded = " ".join(f"--exclude={quote(path.lstrip('/'))}" for path in _START_BLOCKS)
     relative = " ".join(quote(path.lstrip("/")) for path in paths)
-    listing = list_script('"$@"', (path.lstrip("/") for path in _START_BLOCKS)) if listed else ""
+    listing = list_script('"$@"', (path.lstrip("/") for path in _START_BLOCKS))
     return _ARCHIVE.format(excluded=excluded, paths=relative, followed=" ".join(map(quote, more)), listing=listing)
 
 
@@ -331,7 +331,7 @@ class ConfigurationPart(RestorablePart):
         return [host for host in self._select_hosts() if host not in lacking]
 
     def _stream_archive(self, host: HostParameters, more: Iterable[str]) -> Iterator[bytes]:
-        session, script = self.hosts.session(host.name), archive_script(self.site.on(host), more, listed=True)
+        session, script = self.hosts.session(host.name), archive_script(self.site.on(host), more)
         name = f"the configuration of {host.name}"
         return counted(lambda: read_stream(session, script, "read the configuration"), name)
 

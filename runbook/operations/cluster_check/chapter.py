@@ -5,7 +5,6 @@ import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
-from types import MappingProxyType
 
 import msgspec
 
@@ -53,7 +52,7 @@ class ClusterCheck(Operation):
 
     _gauges: Sequence[Gauge] = ()
     _troubles: Sequence[Finding] = ()
-    _examined: Mapping[str, ComparedFindings] = MappingProxyType({})
+    _examined: Mapping[str, ComparedFindings] = frozendict()
 
     @section("1", "Findings")
     def findings(self) -> Findings:

@@ -35,7 +35,7 @@ from runbook.services.marathon.instances.steps import restart_stalled
 from runbook.services.marathon.questions import marathon_instances
 from runbook.services.mesos.client import MesosMaster
 from runbook.services.zookeeper.marathon import canary, foresee_canary
-from runbook.site import HostParameters, Site
+from runbook.site import Site
 from runbook.site.arguments import HostNames, Metavar, OperationArguments, one_of
 from runbook.site.roles import ROLES
 from runbook.views.availability import Availability, ServiceLane
@@ -197,7 +197,7 @@ class FailoverDrill(Operation):
 
     def _build_fault(self, scenario: Scenario, name: str) -> faults.InjectedFault:
         if scenario.drill == "partition":
-            return faults.cut_off(self.site, _find_host(self.site, name))
+            return faults.cut_off(self.site, self.site.host(name))
         return faults.frozen(self.site.on(name), scenario.victims[name])
 
     def _inject_fault(self, scenario: Scenario, observer: Observer) -> tuple[float, float]:
@@ -243,10 +243,6 @@ class FailoverDrill(Operation):
             raise ApplyFailed("\n".join(failed), hint)
 
 
-def _find_host(site: Site, name: str) -> HostParameters:
-    return next(host for host in site.hosts if host.name == name)
-
-
 def _check_reaction(site: Site, scenario: Scenario, observer: Observer) -> CheckOutcome:
     """Check that other hosts have taken over or, in the drill `quorum`, that ZooKeeper and Mesos have no leader."""
     hint = "read the logs of the remaining hosts: runbook operate collect SITE"
@@ -269,8 +265,8 @@ def _check_slave_removed(site: Site, scenario: Scenario, observer: Observer, hos
     if (leader := observer.leader("mesos_master")) is None:
         return CheckOutcome(False, "no master leads")
     # The leader is asked directly: a frozen master would delay the answer.
-    with MesosMaster.of(site, _find_host(site, leader)) as master:
-        return removal(master, _find_host(site, host), scenario.before.removals, scenario.before.reregistration)
+    with MesosMaster.of(site, site.host(leader)) as master:
+        return removal(master, site.host(host), scenario.before.removals, scenario.before.reregistration)
 
 
 def _check_health(hosts: Hosts) -> CheckOutcome:

@@ -98,7 +98,7 @@ class ClusterSnapshot:
         }
         hosts = {slave.id: host for host, slave in registrations.slaves.items()}
         tasks = {task.id: hosts.get(task.slave_id, task.slave_id) for task in registrations.cluster.live_tasks}
-        with MesosMaster.of(site, next(host for host in site.hosts if host.name == master)) as leader:
+        with MesosMaster.of(site, site.host(master)) as leader:
             removals = Removals.ask(leader)
         leaders: dict[Role, str] = {"zookeeper": zookeeper, "mesos_master": master, "marathon": marathon}
         reregistration = duration(flag_value(flags, "slave_reregister_timeout")).total_seconds()

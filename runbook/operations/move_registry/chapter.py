@@ -20,12 +20,12 @@ from runbook.operations.move_registry.steps import (
     Conflicts,
     CopiedImage,
     CopiedTags,
+    RetiredContainer,
     Tags,
     all_tags,
     conflicts,
     has_image,
     overwriting,
-    retired_container,
     tags_of,
 )
 from runbook.operations.operation import Operation
@@ -171,10 +171,10 @@ class MoveRegistry(Operation):
         if not self._lost.had_registry:
             unused = Precondition("the former registry is no longer needed", self._check_former_unused, patience=0.0)
             self.wait_until(unused.claim, unused.probe, unused.patience)  # also before the gate, to spare the question
-            self._former.apply([retired_container(self._previous.registry.container, (unused,))])
+            self._former.apply([RetiredContainer(self._previous.registry.container, (unused,))])
         spared = {host.name for host in self.site.having("registry_web")} | self._lost.names
         former = self.on(host for host in self._previous.having("registry_web") if host.name not in spared)
-        former.apply([retired_container(self._previous.registry_web.container)])
+        former.apply([RetiredContainer(self._previous.registry_web.container)])
         return self.changes()
 
     def _copy_tags(self) -> None:

@@ -210,8 +210,11 @@ class AppImage(NamedAppStep[App]):
 
 
 @dataclass(frozen=True)
-class _Retirement(FactStep):
-    """A container that is stopped and has no restart policy. It is changed only while the claims in `requires` hold."""
+class RetiredContainer(FactStep):
+    """A container that is stopped and has no restart policy. It and its directories are kept.
+
+    It is changed only while the claims in `requires` hold.
+    """
 
     name: str
     requires: Sequence[Precondition] = ()
@@ -247,8 +250,3 @@ class _Retirement(FactStep):
 
     def script(self, change: Change) -> str:
         return f"docker update --restart=no {quote(self.name)} && docker stop {quote(self.name)}"
-
-
-def retired_container(name: str, requires: Sequence[Precondition] = ()) -> FactStep:
-    """Return the step that stops a container for good, if `requires` holds. It and its directories are kept."""
-    return _Retirement(name, requires)

@@ -1,4 +1,4 @@
-"""The charts of the board. `draw` turns each into SVG, the same in JupyterLab, in Voilà and in a static export."""
+"""The charts of the board. Their SVG is the same in JupyterLab, in Voilà and in a static export."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
@@ -17,10 +17,6 @@ FEW = 30
 SERIES = len(plots.COLOURS)
 """Maximum number of apps with a colour of their own."""
 _OTHERS = "…"
-
-
-def draw(chart: Chart) -> str:
-    return chart.svg()
 
 
 def resources(mesos: MesosState, names: Mapping[str, str], labels: Labels) -> Chart:

@@ -68,7 +68,7 @@ class ChartsView:
             }
         for name, picture in pictures.items():
             token.check()
-            self._show_html(name, quiet(picture) if isinstance(picture, str) else charts.draw(picture()))
+            self._show_html(name, quiet(picture) if isinstance(picture, str) else picture().svg())
 
     def _show_html(self, name: str, content: str) -> None:
         with self._lock:

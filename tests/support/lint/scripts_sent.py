@@ -69,7 +69,7 @@ from runbook.operations.collect import sources as collect_sources
 from runbook.operations.drills import faults
 from runbook.operations.drills.scenario import DRILLS
 from runbook.operations.members import steps as member_steps
-from runbook.operations.move_registry.steps import retired_container
+from runbook.operations.move_registry.steps import RetiredContainer
 from runbook.run import anchors
 from runbook.run.chapter import Chapter
 from runbook.run.locks import host_lock
@@ -252,7 +252,7 @@ def steps_of(site: Site) -> Iterator[FactStep]:
     yield garbage.remove_emptied("/opt/registry")
     yield from member_steps.retired_member(site, "record")
     yield from member_steps.fenced_master(site, "record")
-    yield retired_container("registry")
+    yield RetiredContainer("registry")
     for fault in (faults.frozen(site, DRILLS["host"]), faults.cut_off(site, site.hosts[0])):
         yield from (fault.begun("record", 60), fault.ended("record"))
     yield web_steps.image(site)
@@ -305,7 +305,7 @@ CHANGES: Mapping[type[FactStep], tuple[Change, ...]] = {
     ),
     CommandService: tuple(Change("", actions=actions) for actions in (("start",), ("stop",), ("stop", "start"))),
     Command: (Change("run"),),
-    type(retired_container("registry")): (Change("stop"),),
+    RetiredContainer: (Change("stop"),),
     zookeeper_boot._StartAtBoot: (Change("run"),),
     Image: (Change("", actions=("load",)), Change("once Docker answers")),
     Container: (
@@ -573,7 +573,7 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
         "hashes of blobs": StorageDirectory(Hosts(site, ()), REGISTRY).hash_script([f"sha256:{'a' * 64}"]),
         "repair of a blob": with_input(StorageDirectory(Hosts(site, ()), REGISTRY).write_script(f"sha256:{'a' * 64}")),
         "restart of the registry": with_input(StorageDirectory(Hosts(site, ()), REGISTRY).restart_script()),
-        "archive of the configuration": backup_configuration.archive_script(site, listed=True),
+        "archive of the configuration": backup_configuration.archive_script(site),
         "restore of a configuration file": RESTORED_FILE.script(WRITES[0]),
         "archive of a data directory": BEATING + directory.archive_script(listed=True),
         "creation of a volume": with_input(create_volume_script("pages")),

@@ -94,7 +94,7 @@ def test_charts_need_no_network_and_have_the_colour_of_the_text() -> None:
         charts.progress(samples, labels),
         charts.failures(mesos.cluster.failures, labels),
     ):
-        svg = charts.draw(chart)
+        svg = chart.svg()
         assert svg.startswith("<svg")
         assert "currentColor" in svg
         assert "href" not in svg

@@ -155,8 +155,8 @@ def test_show_has_everything_or_a_selection(tmp_path: Path) -> None:
     everything = shown(directory)
     for part in ("● changed file /etc/conf: content differs (node1, node2)", "-<b>old</b>", "✓ holds one leader"):
         assert part in everything
-    changes = shown(directory, host="node1", changed=True)
-    assert shown(directory, host=("node1", "node11"), changed=True) == changes
+    changes = shown(directory, hosts=("node1",), changed=True)
+    assert shown(directory, hosts=("node1", "node11"), changed=True) == changes
     assert "file /etc/conf: content differs (node1)" in changes
     assert "package mesos" not in changes
     assert "gate restart approved by --yes" in changes

@@ -68,7 +68,9 @@ def test_only_the_part_that_differed_in_its_proof_replaces_none(store: Store, re
     made(store, 3, znodes={})
     older, newer = made(store, 2, database=WHOLE), made(store, 1, database=WHOLE, znodes={})
     keep_proofs(newer, "record", {"database": result})
-    assert store.protected() == ({older.id, newer.id} if result is ProofResult.DIFFERS else {newer.id})
+    retention = store.retention(store.backups()[0])
+    kept = {*retention.protected, *retention.last_copies}
+    assert kept == ({older.id, newer.id} if result is ProofResult.DIFFERS else {newer.id})
 
 
 def test_the_last_backup_that_restores_all_parts_together_stays(store: Store) -> None:

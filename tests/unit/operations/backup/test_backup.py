@@ -302,7 +302,8 @@ def test_a_restore_saves_first_and_can_be_run_again_and_undone(cluster: dict[str
     assert cluster == SAVED | {"znodes": "later znodes"}
     restore(backup=before.id)
     assert cluster == LATER
-    assert store().protected() == {whole.id}
+    retention = store().retention(store().backups()[0])
+    assert {*retention.protected, *retention.last_copies} == {whole.id}
 
 
 def test_a_restore_of_the_last_backup_names_the_one_to_continue_with(
