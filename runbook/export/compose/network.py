@@ -59,7 +59,7 @@ def settings(app: PlannedApp, published: set[tuple[int, str]]) -> Json:
     if app.workload.is_isolated:
         return {"network_mode": "none"}
     offered = app.workload.offered_ports
-    ports = [entry for port in offered if port.is_published for entry in _publish_port(app, port, published)]
+    ports = [*_publish_port(app, port, published) for port in offered if port.is_published]
     aliases = sorted({*app.reach.destinations, *app.reach.kept_names} - {app.name})
     return {
         "ports": list(dict.fromkeys(ports)) or None,

@@ -278,7 +278,7 @@ class ProjectBuilder:
         return {"type": "volume", "source": name}
 
     def _is_mounted_once(self, mount: MountedVolume) -> bool:
-        mounts = [other for container in self.app.workload.containers for other in container.mounts]
+        mounts = [*container.mounts for container in self.app.workload.containers]
         return sum((other.kind, other.source) == (mount.kind, mount.source) for other in mounts) == 1
 
     def _declare_volume(self, kind: str, source: str) -> str:
