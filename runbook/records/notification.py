@@ -127,9 +127,8 @@ def _choose_temporary_directory() -> str | None:
 
 def _run_command(command: list[str], stdin: bytes = b"") -> str | None:
     """Run a command, and kill it after `DEADLINE` seconds. Return an error message, or None on success."""
-    with tempfile.TemporaryFile(
-        dir=_choose_temporary_directory()
-    ) as output:  # a pipe would wait for processes that are left behind
+    # A pipe would wait for processes that are left behind.
+    with tempfile.TemporaryFile(dir=_choose_temporary_directory()) as output:
         process = subprocess.Popen(
             command, stdin=subprocess.PIPE, stdout=output, stderr=subprocess.STDOUT, start_new_session=True
         )

@@ -110,9 +110,8 @@ class Store(StoreDirectory):
                 for name in ("files", "backups"):
                     (self.root / name).mkdir(exist_ok=True)
                 if check_format(read_regular(self.root / MARKER, LARGEST), self.root / MARKER) < FORMAT:
-                    _write_format_marker(
-                        self.root
-                    )  # an earlier version would take the new backups for damaged, and prune them
+                    # An earlier version would take the new backups for damaged, and prune them.
+                    _write_format_marker(self.root)
             yield BackupWriter(self, site, recipients, runbook=version("runbook"))
 
     def find(

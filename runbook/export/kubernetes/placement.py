@@ -79,9 +79,8 @@ def placement(app: PlannedApp, plan: ExportPlan, *, is_stateful: bool) -> Json:
             "topologyKey": key,
         }
         if rule.attribute != "hostname" and rule.operator in ("UNIQUE", "GROUP_BY", "MAX_PER"):
-            node_terms.append(
-                {"key": key, "operator": "Exists"}
-            )  # a node without the label would take any number of pods
+            # A node without the label would take any number of pods.
+            node_terms.append({"key": key, "operator": "Exists"})
         if rule.operator == "UNIQUE" or (rule.operator, rule.value) == ("MAX_PER", "1"):
             pod_terms.setdefault("podAntiAffinity", []).append(term)
             rule.at.mapped("podAntiAffinity")

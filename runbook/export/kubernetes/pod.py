@@ -297,9 +297,8 @@ def _build_probes(container: Executable) -> Json:
         check.at.approximated(reason, "check that the app can serve by then", DETAIL if is_usual else UNHEALTHY)
         if container.health and not container.health[0].failures:
             container.health[0].at.refused("the readiness check takes its place", "combine the checks in one", CHECK)
-        probes["readinessProbe"] = _build_probe(
-            check, check.interval, _NEVER
-        )  # Marathon stops asking at the first success
+        # Marathon stops asking at the first success.
+        probes["readinessProbe"] = _build_probe(check, check.interval, _NEVER)
     return probes
 
 

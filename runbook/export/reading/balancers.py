@@ -162,9 +162,8 @@ def _add_traefik_frontend(ports: list[AppPort], labels: _Labels, result: Balanci
         chosen = [port for port in ports if number.value in (str(port.number), str(port.on_host))]
     else:
         chosen = [port for at, port in enumerate(ports) if str(at) == (index.value if index else "0")]
-    routes = (
-        _parse_traefik_rule(rule.value) if rule else []
-    )  # without a rule, the host is in Traefik's own configuration
+    # Without a rule, the host is in Traefik's own configuration.
+    routes = _parse_traefik_rule(rule.value) if rule else []
     if chosen and routes:
         entry_points = labels.get("frontend.entryPoints")
         has_tls = entry_points is None or entry_points.value != "http"

@@ -262,9 +262,8 @@ def _detect_roles(discovery: Discovery, address: str, survey: HostSurvey | None)
         has_docker = "mesos_slave" in roles
     else:
         roles = {*filter(survey.runs, ROLES), *survey.containers.sections}
-        if (
-            len(survey.member.servers) <= 1
-        ):  # it runs alone beside the ensemble: with the role, a rollout would make it join
+        # A member that runs alone beside the ensemble: with the role, a rollout would make it join.
+        if len(survey.member.servers) <= 1:
             roles.discard("zookeeper")
         roles |= discovery.listed_roles(survey)
         has_docker = bool(survey.containers.sections)

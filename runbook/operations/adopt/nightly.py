@@ -106,9 +106,8 @@ class NightlyOptions:
             try:
                 from_cluster = draft.secrets.get(reference) or _read_mysql_password_file(site, place)
                 if from_cluster and stored and place in _MYSQL_LOGINS:
-                    from_cluster = (
-                        stored  # `ALTER USER` leaves the cluster's copy behind, and this one may be corrected
-                    )
+                    # `ALTER USER` leaves the cluster's copy behind, and this one may be corrected.
+                    from_cluster = stored
                 value = from_cluster or _read_local_secret(reference) or stored
                 if not value and self.ask:
                     value = self.ask(name)

@@ -101,9 +101,8 @@ def counted(
     `read` starts a script that prints the output of `list_script`, and then the archive. Only if a listed file does not
     arrive is it started again, for its list alone: a file that was deleted, renamed or replaced meanwhile is no lack.
     """
-    with closing(
-        sqlite3.connect("", check_same_thread=False)
-    ) as unseen:  # a temporary file, because a directory may have millions of files
+    # A temporary file, because a directory may have millions of files.
+    with closing(sqlite3.connect("", check_same_thread=False)) as unseen:
         unseen.execute("CREATE TABLE files (path INTEGER PRIMARY KEY, stamp)")
 
         def note_arrival(member: tarfile.TarInfo) -> None:

@@ -134,9 +134,8 @@ def _offer_entries(record: ShownRecord, compared: Sequence[ComparedFinding], mar
         margin = "  "
     else:
         yield Line(f"To accept a warning, add its line to accepted_warnings in {record.site_argument}:", style="dim")
-    reason = _quote_for_yaml(
-        f"see {record.directory.name}"
-    )  # another reason than an earlier entry's, so it accepts anew
+    # Another reason than an earlier entry's, so it accepts anew.
+    reason = _quote_for_yaml(f"see {record.directory.name}")
     for finding_id, names in subjects.items():
         words = [_quote_for_yaml(name) for name in dict.fromkeys(names)]
         subject = words[0]
