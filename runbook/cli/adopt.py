@@ -1,7 +1,5 @@
 """`runbook adopt`: read an existing cluster, and write its parameter file."""
 
-from __future__ import annotations
-
 import os
 import shlex
 import sys

@@ -1,7 +1,5 @@
 """`runbook backup list`, and how the commands describe a backup."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """`runbook bundle`: make, verify and unpack an archive of software for a closed network."""
 
-from __future__ import annotations
-
 import re
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Arguments, options and output that several commands share."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator

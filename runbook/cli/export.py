@@ -1,7 +1,5 @@
 """`runbook export`: convert the apps for Kubernetes or Compose, and compare old and new."""
 
-from __future__ import annotations
-
 import gc
 import shlex
 from dataclasses import asdict

@@ -1,7 +1,5 @@
 """`runbook fleet`: the commands for many sites, and the scheduler and workers that carry them."""
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import os

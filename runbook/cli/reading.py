@@ -1,7 +1,5 @@
 """`runbook record list`, `show`, `diff`, `query`, `export` and `prune`."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """`runbook record`: verify, sign, close and restore records. `reading` has the other commands of the group."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -4,8 +4,6 @@ A command passes its options to `Invocation.of`, which validates them, and then 
 a *record*: a directory below `outputs/` with its journal and its executed notebooks.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Collection
 from contextlib import ExitStack

@@ -1,7 +1,5 @@
 """`runbook status`: print the cluster's state, and the cause of any trouble."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterator
 from dataclasses import asdict

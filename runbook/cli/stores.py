@@ -1,7 +1,5 @@
 """The argument `DIR|SITE` of the commands that need only the directory of the backups."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Sequence
 from pathlib import Path

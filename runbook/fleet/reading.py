@@ -1,7 +1,5 @@
 """A fleet run as others read it, while it runs or later: in `runbook fleet show` and in notebooks/fleet.ipynb."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass

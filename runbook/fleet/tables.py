@@ -1,7 +1,5 @@
 """A fleet run as a table, and as the lines with which its command ends."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime

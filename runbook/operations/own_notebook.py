@@ -1,7 +1,5 @@
 """`Runbook`: a notebook of the user's own, whose cells declare steps. It needs no class."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The HTML that pages have in common. Everything from outside is escaped by markupsafe."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from importlib.resources import files
 from typing import Any

@@ -1,7 +1,5 @@
 """Close records: at the end of the rollout or, if the rollout was killed, later. Continue those that failed."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Iterator, Mapping

@@ -5,8 +5,6 @@ rollout ends, and `verification.py` detects later modifications. outputs/README.
 verification can and cannot detect.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

@@ -1,7 +1,5 @@
 """The summary of a chapter: a table of its sections, shown by its last cell."""
 
-from __future__ import annotations
-
 import html
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Ed25519 keys of OpenSSH: public keys, and private keys in a file or in ssh-agent."""
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import struct

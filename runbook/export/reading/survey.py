@@ -1,7 +1,5 @@
 """Ask the slaves on which ports their tasks listen, and how the images of their containers are set up. Read-only."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """How the board reads each system. Each function is run by the thread of one source (`sources`)."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """The HTML of the console. Everything from the registry and from the user is escaped by markupsafe."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import datetime
 
