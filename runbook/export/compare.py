@@ -164,7 +164,7 @@ def _find_task_address(item: SourceItem, index: int, content: SourceContent) -> 
 def _resolve_slave(slave: str, site: Site | None) -> str:
     """Return a slave's address from the parameters, since its name may not resolve here. Raises ParameterError."""
     if site is not None and (name := host_names(site).get(slave)):
-        return next(host.address for host in site.hosts if host.name == name)
+        return site.host(name).address
     try:
         return str(ipaddress.IPv4Address(slave))
     except ValueError:

@@ -1,6 +1,5 @@
 """Write the directory of an export, all files or none. Only unedited files of an earlier export are replaced."""
 
-import hashlib
 import os
 import shutil
 import tempfile
@@ -11,6 +10,7 @@ from pathlib import Path
 import msgspec
 
 from runbook._util.decoding import from_json
+from runbook._util.hashing import sha256
 from runbook._util.ownership import choose_file_mode, give_to_owner, make_private_directory
 from runbook._util.paths import is_present, read_regular
 from runbook._util.wording import first
@@ -41,7 +41,7 @@ def write(
     Raises ParameterError if the directory is occupied, and RunbookError if it cannot be written.
     """
     contents = {name: text.encode() for name, text in files.items()}
-    written = WrittenFiles(target, sorted(apps), {name: _hash_content(contents[name]) for name in sorted(contents)})
+    written = WrittenFiles(target, sorted(apps), {name: sha256(contents[name]) for name in sorted(contents)})
     try:
         earlier = _list_replaceable_files(directory, written)
         contents |= {name: text.encode() for name, text in templates.items() if not os.path.lexists(directory / name)}
@@ -57,10 +57,6 @@ def write(
 def read(directory: Path, name: str) -> bytes:
     """Return a file of an earlier export. Raises OSError."""
     return read_regular(directory / name, _LARGEST)
-
-
-def _hash_content(content: bytes) -> str:
-    return hashlib.sha256(content).hexdigest()
 
 
 def _build_occupied_error(directory: Path, message: str, hint: str = _ANOTHER) -> ParameterError:
@@ -86,7 +82,7 @@ def _list_replaceable_files(directory: Path, new: WrittenFiles) -> list[str]:
         )
     inside = [name for name in old.files if not name.startswith("/") and ".." not in name.split("/")]
     present = [name for name in sorted({*inside, *new.files}) if os.path.lexists(directory / name)]
-    digests = {name: _hash_content(read(directory, name)) for name in present}
+    digests = {name: sha256(read(directory, name)) for name in present}
     if edited := [name for name in present if digests[name] not in (old.files.get(name), new.files.get(name))]:
         patches = f"{PATCHES}/" if new.target == "kubernetes" else "compose.override.yaml"
         hint = f"move your changes into {decisions.FILE} or {patches}, and remove these files; or {_ANOTHER}"

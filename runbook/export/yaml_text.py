@@ -10,12 +10,14 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
+Json = dict[str, Any]
+
 _PLAIN = re.compile(r"(?:[A-Za-z_/]|--?[A-Za-z])[\w./@=+-]*(?:[ :,][\w./@=+-]+)*|[0-9]+(?:Mi|m|s)", re.ASCII)
 _RESERVED = frozenset(("y", "n", "yes", "no", "on", "off", "true", "false", "null"))
 _LONGEST_KEY = 1000  # YAML reads a key only within 1024 characters, unless `?` announces it
 
 
-def documents(*values: dict[str, Any], comment: str = "") -> str:
+def documents(*values: Json, comment: str = "") -> str:
     """Return a YAML stream. Entries whose value is None are left out."""
     texts = ("".join(f"{line}\n" for line in _format_block(value, "")) for value in values)
     return (f"# {comment}\n" if comment else "") + "---\n".join(texts)
@@ -37,7 +39,7 @@ def _escape_character(char: str) -> str:
     return char if char.isprintable() else char.encode("unicode_escape").decode()
 
 
-def _format_block(value: dict[str, Any] | list[Any], indent: str) -> Iterator[str]:
+def _format_block(value: Json | list[Any], indent: str) -> Iterator[str]:
     """Yield the lines of a mapping or a list in block style. Entries whose value is None are left out."""
     inner = f"{indent}  "
     if isinstance(value, list):

@@ -14,6 +14,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
 from runbook._util import public_keys
+from runbook._util.chunks import ChunkReader
 from runbook._util.hashing import sha256
 from runbook._util.paths import NotText, decode, read_regular
 from runbook.errors import BackupError
@@ -143,23 +144,17 @@ class Identities:
             raise BackupError(message, "name the key of one of its recipients with --identity") from piece
 
 
-class _Source(io.RawIOBase):
-    """A readable file over chunks. It stores their exception in `error`, because pyrage would turn it into text."""
+class _Source(ChunkReader):
+    """A reader that stores the exception of its chunks in `error`, because pyrage would turn it into text."""
 
-    def __init__(self, chunks: Iterator[bytes]) -> None:
-        self._chunks, self._rest = chunks, memoryview(b"")
-        self.error: BaseException | None = None
+    error: BaseException | None = None
 
     def read(self, size: int = -1) -> bytes:
-        """Return up to `size` bytes of the current chunk. Store and raise any exception of the chunks."""
         try:
-            self._rest = self._rest or memoryview(next(filter(None, self._chunks), b""))
+            return super().read(size)
         except BaseException as error:
             self.error = error
             raise
-        size = len(self._rest) if size < 0 else size
-        piece, self._rest = self._rest[:size], self._rest[size:]
-        return bytes(piece)
 
 
 class _Sink(io.RawIOBase):

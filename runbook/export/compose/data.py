@@ -1,12 +1,10 @@
 """Add two helper services to an app's Compose file: one fills its volumes, and one checks them before the start."""
 
-from typing import Any
-
+from runbook.export.compose.options import escaped
 from runbook.export.data import FILL, check_script, data_volumes, note_move
 from runbook.export.decisions import Decisions
 from runbook.export.plan import PlannedApp, unused
-
-Json = dict[str, Any]
+from runbook.export.yaml_text import Json
 
 
 def prepare(app: PlannedApp, decisions: Decisions, project: Json, names: set[str]) -> None:
@@ -22,7 +20,7 @@ def prepare(app: PlannedApp, decisions: Decisions, project: Json, names: set[str
     containers = [service for service in services.values() if "marathon.id" in service.get("labels", ())]
     filler, filled, checked = unused(f"{app.name}-fill", names), [], []
     for volume in volumes:
-        target = volume.path.replace("$", "$$")
+        target = escaped(volume.path)
         source = next(mount["source"] for mount in containers[volume.container]["volumes"] if mount["target"] == target)
         # Without nocopy, Docker puts the image's files into an empty volume, which then passes the check.
         storage: Json = {"type": "volume", "source": source, "volume": {"nocopy": True}}
@@ -54,7 +52,7 @@ def _build_helper_service(decisions: Decisions, script: str, mounts: list[Json])
     """Return a service that runs a script as root with these mounts, and without a network."""
     return {
         "image": decisions.fetch_image,
-        "entrypoint": ["/bin/sh", "-c", script.replace("$", "$$"), "sh"],
+        "entrypoint": ["/bin/sh", "-c", escaped(script), "sh"],
         "user": "0",
         "network_mode": "none",
         "volumes": mounts,

@@ -3,16 +3,13 @@
 A *way* is one old host and port at which clients reached an app (`reach.py`).
 """
 
-from typing import Any
-
 from runbook.export import mentions
 from runbook.export.addresses import AddressBook
 from runbook.export.causes import ADDRESS, BALANCER, NEW_ADDRESS
 from runbook.export.model import AppPort, OfInstance
 from runbook.export.plan import ExportPlan, PlannedApp, dns_label
 from runbook.export.reach import AddressChange, Audience, NewDestination
-
-Json = dict[str, Any]
+from runbook.export.yaml_text import Json
 
 _NODE = "host.docker.internal"
 _HOST = "DOCKER-HOST"

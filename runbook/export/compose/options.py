@@ -2,15 +2,13 @@
 
 import math
 import re
-from typing import Any
 
 from runbook.export.causes import DETAIL
 from runbook.export.differences import memory_limit
 from runbook.export.ledger import Cursor
 from runbook.export.model import Executable
 from runbook.export.reading import unmatched
-
-Json = dict[str, Any]
+from runbook.export.yaml_text import Json
 
 _SMALLEST_MEMORY = 6  # MiB; Docker refuses less
 _TEXTS = {

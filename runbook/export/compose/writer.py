@@ -6,7 +6,6 @@ Source: compose-spec/compose-spec. A secret is a variable of the environment in 
 import re
 import shlex
 from dataclasses import dataclass, field
-from typing import Any
 
 from runbook.export import differences, mentions, shell_secrets, users
 from runbook.export.causes import ADDRESS, CHECK, DETAIL, NO_EQUIVALENT
@@ -17,9 +16,7 @@ from runbook.export.fetching import fetch_script
 from runbook.export.ledger import Cause, Harm
 from runbook.export.model import SANDBOX, Executable, HealthProbe, MountedVolume, OfInstance, Pieces, SecretKey
 from runbook.export.plan import ExportPlan, PlannedApp, dns_label, unused
-from runbook.export.yaml_text import documents
-
-Json = dict[str, Any]
+from runbook.export.yaml_text import Json, documents
 
 OLD_ENGINE = Cause("docker-engine", "An old Docker Engine mounts more files than before", Harm.EXPOSURE)
 SHARED = Cause("shared-by-instances", "Instances share a name or files that each had for itself", Harm.DATA_LOSS)

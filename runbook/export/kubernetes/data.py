@@ -13,9 +13,7 @@ from runbook.export.kubernetes.network import LABEL
 from runbook.export.kubernetes.placement import data_nodes
 from runbook.export.kubernetes.pod import escaped
 from runbook.export.plan import PlannedApp, dns_label, unused
-from runbook.export.yaml_text import documents
-
-Json = dict[str, Any]
+from runbook.export.yaml_text import Json, documents
 
 _HOSTNAME = "kubernetes.io/hostname"
 _SCRIPT = "fill--script"  # no name of an app or a volume has two hyphens in a row

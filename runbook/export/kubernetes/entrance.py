@@ -5,8 +5,6 @@ Sources: kubernetes/api (`networking/v1`); the Gateway API's definitions of Gate
 `docs/examples/rewrite/README.md`. `tests/lab/test_export_reach.py` runs Traefik.
 """
 
-from typing import Any
-
 from runbook.export.causes import BALANCER, DETAIL, EXPOSURE
 from runbook.export.decisions import Decisions
 from runbook.export.kubernetes.network import metadata, number_of
@@ -14,8 +12,7 @@ from runbook.export.ledger import Cause, Cursor, Harm
 from runbook.export.plan import ExportPlan, PlannedApp, dns_label, unused
 from runbook.export.reach import VirtualHost
 from runbook.export.reading.balancers import Frontend
-
-Json = dict[str, Any]
+from runbook.export.yaml_text import Json
 
 HELD_BACK = Cause("ingress", "An Ingress is held back, because it could make the app public", Harm.OUTAGE)
 NO_TLS = Cause("tls", "A virtual host loses HTTPS", Harm.OUTAGE)

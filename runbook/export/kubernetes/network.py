@@ -11,7 +11,6 @@ Source: kubernetes/api (`core/v1`, `discovery/v1`).
 """
 
 import re
-from typing import Any
 
 from runbook.export import mentions, reach
 from runbook.export.causes import ADDRESS, BALANCER, EXPOSURE
@@ -19,8 +18,7 @@ from runbook.export.decisions import Decisions
 from runbook.export.model import AppPort
 from runbook.export.plan import PlannedApp, dns_label, unused
 from runbook.export.reach import AddressChange, Audience, NewDestination, Via, Way
-
-Json = dict[str, Any]
+from runbook.export.yaml_text import Json
 
 LABEL = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?")
 """A label's value, or its name without a prefix."""

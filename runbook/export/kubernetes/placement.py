@@ -4,7 +4,6 @@ Sources: Marathon's `Constraints.scala` and `ResourceMatcher.scala`.
 """
 
 import re
-from typing import Any
 
 from runbook.export.causes import DATA, DETAIL, NO_EQUIVALENT
 from runbook.export.data import data_volumes
@@ -13,8 +12,7 @@ from runbook.export.kubernetes.network import LABEL, selector
 from runbook.export.ledger import Cause, Harm
 from runbook.export.model import PlacementRule
 from runbook.export.plan import ExportPlan, PlannedApp
-
-Json = dict[str, Any]
+from runbook.export.yaml_text import Json
 
 NODES = Cause("nodes", "Pods stay pending unless the nodes match their constraints", Harm.OUTAGE)
 UNBOUND = Cause("unbound-data", "A pod may start on a node that lacks its data", Harm.DATA_LOSS)

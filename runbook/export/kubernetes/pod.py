@@ -4,7 +4,6 @@ import math
 import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
-from typing import Any
 
 from runbook.export import shell_secrets, users
 from runbook.export.causes import ADDRESS, CHECK, DATA, DETAIL, NO_EQUIVALENT, OLD_CLUSTER
@@ -15,8 +14,7 @@ from runbook.export.ledger import Cursor
 from runbook.export.model import SANDBOX, Executable, HealthProbe, MountedVolume, OfInstance, Pieces, SecretKey, Sourced
 from runbook.export.plan import PlannedApp, dns_label, unused
 from runbook.export.reading import unmatched
-
-Json = dict[str, Any]
+from runbook.export.yaml_text import Json
 
 _VARIABLE = re.compile(r"[-._a-zA-Z][-._a-zA-Z0-9]*")
 _FIELDS = {OfInstance.ADDRESS: "status.podIP", OfInstance.NAME: "metadata.name", OfInstance.NODE: "status.hostIP"}

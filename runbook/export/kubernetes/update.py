@@ -2,7 +2,6 @@
 
 import math
 from pathlib import Path
-from typing import Any
 
 from runbook.errors import ParameterError
 from runbook.export.causes import DETAIL
@@ -11,8 +10,7 @@ from runbook.export.decisions import FILE
 from runbook.export.kubernetes.placement import holds_port, named_nodes
 from runbook.export.ledger import Cause, Harm
 from runbook.export.plan import PlannedApp
-
-Json = dict[str, Any]
+from runbook.export.yaml_text import Json
 
 TWO_WRITERS = Cause("two-writers", "An update may run two instances on the same data", Harm.DATA_LOSS)
 UPDATE = Cause("update", "An update stops an instance before its successor runs", Harm.BEHAVIOUR)

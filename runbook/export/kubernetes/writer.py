@@ -16,9 +16,7 @@ from runbook.export.kubernetes.placement import placement, report_too_few_nodes
 from runbook.export.kubernetes.pod import PodBuilder
 from runbook.export.ledger import Cause, Harm
 from runbook.export.plan import ExportPlan, PlannedApp, unused
-from runbook.export.yaml_text import documents
-
-Json = dict[str, Any]
+from runbook.export.yaml_text import Json, documents
 
 _GATEWAY_FILE = "apps/_gateway.yaml"  # no app has such a name
 _NOT_KUSTOMIZED = Cause("kustomize", "`kubectl apply -k` leaves the app out", Harm.OUTAGE)

@@ -237,14 +237,14 @@ class DefinitionReader:
             return [HealthProbe(kind, port, url, command, interval or 1, timeout or 1, at, grace, failures, delay)]
         return []
 
-    def download(self, at: Cursor, destination: str = "destPath") -> list[FetchedFile]:
+    def download(self, at: Cursor) -> list[FetchedFile]:
         """Return the file of an item of `fetch`, `artifacts` or `uris`; [] if it is refused or is a registry login.
 
         A URL with a secret is added to `secrets`.
         """
         where, file, extract, executable = at, "", True, False
         if isinstance(at.value, dict):
-            where, file = at["uri"], at[destination].text() or at["outputFile"].text()
+            where, file = at["uri"], at["destPath"].text() or at["outputFile"].text()
             extract, executable = at["extract"].flag(True), at["executable"].flag()
             at["cache"].flag()
             at["cache"].mapped("the file is fetched at every start")
@@ -269,7 +269,7 @@ class DefinitionReader:
         elif (secret := self._find_secret_spans(where, uri)) and literals.spans(file, self._known.find(file)):
             at.refused(
                 "the name of the file contains a secret",
-                f"name it with {destination}; {_format_plain_hint(where)}",
+                f"name it with destPath; {_format_plain_hint(where)}",
                 NOT_FETCHED,
             )
         elif secret:
@@ -363,21 +363,20 @@ def variable_name(text: str) -> str:
     return re.sub(r"[^A-Z0-9_]+", "_", text.upper())
 
 
-def provided(
-    container: Executable, id: str, version: str, labels: dict[str, Sourced[str]], prefix: str = "MARATHON_APP"
-) -> dict[str, EnvVariable]:
+def provided(container: Executable, id: str, version: str, labels: dict[str, Sourced[str]]) -> dict[str, EnvVariable]:
     """Return the variables that Marathon and Mesos give to every task, except those of its ports."""
     resources = {"CPUS": container.cpus, "MEM": container.mem, "DISK": container.disk}
     values: dict[str, str | OfInstance] = {
         "HOST": OfInstance.ADDRESS,
         "MESOS_TASK_ID": OfInstance.NAME,
         "MESOS_SANDBOX": SANDBOX,
-        f"{prefix}_ID": id,
-        f"{prefix}_VERSION": version or "1970-01-01T00:00:00.000Z",
-        **({f"{prefix}_DOCKER_IMAGE": container.image.value} if IMAGE.fullmatch(container.image.value) else {}),
-        **{f"{prefix}_RESOURCE_{name}": str(float(amount.value)) for name, amount in resources.items()},
-        f"{prefix}_RESOURCE_GPUS": str(container.gpus.value),
+        "MARATHON_APP_ID": id,
+        "MARATHON_APP_VERSION": version or "1970-01-01T00:00:00.000Z",
+        **({"MARATHON_APP_DOCKER_IMAGE": container.image.value} if IMAGE.fullmatch(container.image.value) else {}),
+        **{f"MARATHON_APP_RESOURCE_{name}": str(float(amount.value)) for name, amount in resources.items()},
+        "MARATHON_APP_RESOURCE_GPUS": str(container.gpus.value),
     }
     short = {variable_name(name): label.value for name, label in labels.items() if len(label.value) < 512}
-    values |= {f"{prefix}_LABELS": " ".join(short), **{f"{prefix}_LABEL_{key}": text for key, text in short.items()}}
+    values["MARATHON_APP_LABELS"] = " ".join(short)
+    values |= {f"MARATHON_APP_LABEL_{key}": text for key, text in short.items()}
     return {name: EnvVariable(value) for name, value in values.items()}

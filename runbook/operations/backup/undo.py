@@ -186,9 +186,8 @@ class Undo:
                 unsaved |= {_name_item(item): failure for item in items}
             else:
                 unsaved |= saved.manifest.health(part.name).lacks
-        if not saved.manifest.parts:
-            return True
-        self._add_copy(saved, overwritten)
+        if saved.manifest.parts:
+            self._add_copy(saved, overwritten)
         return True
 
     def save_again(self, part: RestorablePart, plan: RestorePlan, record: str) -> None:

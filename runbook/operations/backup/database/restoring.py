@@ -150,7 +150,7 @@ class DatabaseRestore:
         self._report_done(self._changing_items - self._failures.keys())
         if not switch.unplaced:
             drop_staging(console)
-        incomplete = _list_databases_of(left_out)
+        incomplete = {item.database for item in left_out}
         still_half = {item for item in plan.marked if item.database in incomplete}
         mark_unfinished(console, plan.unfinished | switch.unplaced | lacking | still_half | self._ungranted)
         return self._failures
@@ -317,7 +317,3 @@ class DatabaseRestore:
 
 def _list_databases_with_tables(plan: DatabasePlan) -> set[str]:
     return {item.database for item, state in plan.current.items() if state.has_rows}
-
-
-def _list_databases_of(items: Collection[SqlItem]) -> set[str]:
-    return {item.database for item in items}

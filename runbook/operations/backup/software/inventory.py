@@ -216,8 +216,9 @@ def _add_java(software: HostSoftware, path: str) -> HostSoftware:
 def _add_unpackaged(software: HostSoftware, site: Site, facts: HostFacts, names: Iterable[str]) -> HostSoftware:
     """Return a copy of `software` that accounts for these packages, which the host's roles need and it lacks."""
     lacks, unsavable = list(software.lacks), dict(software.unsavable)
+    units_of = {site.mesos.package: MESOS, site.marathon.package: MARATHON, site.docker.package: DOCKER}
     for name in names:
-        units = _map_packages_to_units(site)[name]
+        units = units_of[name]
         if any(in_container(facts, unit) for unit in units if unit not in DOCKER):
             continue
         if unpackaged(facts, units):
@@ -225,10 +226,6 @@ def _add_unpackaged(software: HostSoftware, site: Site, facts: HostFacts, names:
         else:
             lacks.append(f"package {name}, which is not installed")
     return replace(software, lacks=tuple(lacks), unsavable=unsavable)
-
-
-def _map_packages_to_units(site: Site) -> dict[str, tuple[str, ...]]:
-    return {site.mesos.package: MESOS, site.marathon.package: MARATHON, site.docker.package: DOCKER}
 
 
 def _needs_java(host: HostParameters, facts: HostFacts) -> bool:
