@@ -5,10 +5,12 @@ from pathlib import Path
 import click
 
 from runbook.cli.common import combined, mode_option, reason_option, site_argument
+lazy from runbook.cluster.cluster import Cluster
 lazy from runbook.engine.modes import Mode
 lazy from runbook.pages import server
-lazy from runbook.pages.board.served import BOARD
-lazy from runbook.pages.console.served import CONSOLE
+lazy from runbook.pages.board.chapter import ClusterBoard
+lazy from runbook.pages.console.chapter import RegistryConsole
+lazy from runbook.services.registry.questions import ping_registry
 
 _page_options = combined(
     site_argument,
@@ -26,7 +28,13 @@ def console(site: Path, bind: str, port: int, mode: str, reason: str | None = No
 
     Prints an address that contains a token; whoever has it can use the page. Press Ctrl-C to end.
     """
-    server.serve(CONSOLE, site, bind=bind, port=port, mode=Mode(mode), show=click.echo, reason=reason or "")
+    page = server.ServedPage(
+        Path("notebooks/operations/registry_console.ipynb"),
+        "Registry console of {site.name} ({site.registry_address})",
+        RegistryConsole,
+        lambda loaded: ping_registry(Cluster(loaded)),
+    )
+    server.serve(page, site, bind=bind, port=port, mode=Mode(mode), show=click.echo, reason=reason or "")
 
 
 @click.command()
@@ -39,6 +47,7 @@ def board(site: Path, bind: str, port: int, mode: str, language: str, reason: st
 
     Prints an address that contains a token; whoever has it can use the page. Press Ctrl-C to end.
     """
+    page = server.ServedPage(Path("notebooks/operations/cluster_board.ipynb"), "Board of {site.name}", ClusterBoard)
     server.serve(
-        BOARD, site, bind=bind, port=port, mode=Mode(mode), show=click.echo, reason=reason or "", language=language
+        page, site, bind=bind, port=port, mode=Mode(mode), show=click.echo, reason=reason or "", language=language
     )

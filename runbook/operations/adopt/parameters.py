@@ -16,7 +16,6 @@ from runbook.operations.adopt.declared import declare
 from runbook.operations.adopt.discovery import Access, Discovery, marathon_path
 from runbook.operations.adopt.draft import Draft, Location, Section, cluster_hosts, most_common, without_defaults
 from runbook.operations.adopt.ensemble import zookeeper
-from runbook.operations.adopt.improvements import improvements
 from runbook.operations.adopt.mesos import mesos
 from runbook.operations.adopt.protection import recognised
 from runbook.operations.adopt.reconciling import mismatches
@@ -26,12 +25,13 @@ from runbook.services.common.versions import version_numbers
 from runbook.services.marathon.definitions import App, hosts_of
 from runbook.services.marathon.instances.steps import PORT
 from runbook.services.mesos.flags import runs_docker
+from runbook.services.syslog import steps as syslog
 from runbook.site import ROLES, Role
 from runbook.site.declared import DECLARED_IN
 from runbook.site.files import UNKNOWN_SHA256
 from runbook.site.mysql_definition import placeholders
 from runbook.site.ports import PortRanges
-from runbook.site.schema import SiteParameters
+from runbook.site.schema import ImprovementParameters, SiteParameters
 from runbook.site.values import why_unversioned
 from runbook.views.findings import Finding, Severity
 
@@ -66,7 +66,7 @@ def parameters(discovery: Discovery, access: Access, name: str, running: Sequenc
     draft.data["images"] = _adopt_images_section(draft, images | adopted.images)
     _add_docker_role_to_slaves(draft)
     _adjust_port_ranges(draft)
-    draft.data = without_defaults(draft.data) | {"improvements": improvements(draft)}
+    draft.data = without_defaults(draft.data) | {"improvements": _adopt_improvements(draft)}
     if access.config is not None and draft.hosts:  # the configuration would replace a default that is left out
         draft.data["ssh"] = access.parameters
         for entry, host in zip(draft.data["hosts"], draft.hosts, strict=True):
@@ -172,6 +172,20 @@ def _adopt_docker_section(draft: Draft) -> Section:
         "package": package,
         "version": draft.version("docker.version", "docker"),
         "allowed_drop_ins": draft.drop_ins("docker"),
+    }
+
+
+def _adopt_improvements(draft: Draft) -> dict[str, bool]:
+    """Return every switch of `improvements`, true if all writable hosts have it. MySQL's come from `draft.data`."""
+    hosts = [host for host in draft.hosts if not draft.entry(host.name).get("read_only")]
+    rules = [host.survey.rules for host in hosts if host.survey and syslog.ROLES.intersection(host.roles)]
+    rotating = [any(text.startswith(syslog.HEADER) for text in files.values()) for files in rules]
+    libprocess_ips = [host.daemon("marathon").variable("LIBPROCESS_IP") for host in hosts if "marathon" in host.roles]
+    return {
+        **dict.fromkeys(ImprovementParameters.model_fields, False),
+        **draft.data.get("improvements", {}),
+        "log_rotation": bool(rotating) and all(rotating),
+        "libprocess_ip": bool(libprocess_ips) and all(libprocess_ips),
     }
 
 

@@ -17,7 +17,7 @@ from runbook.engine.probes import skew
 from runbook.errors import CheckFailed
 from runbook.events import emit_progress
 from runbook.hosts.facts.lines import facts
-from runbook.operations.collect import findings, gathering, page, znodes
+from runbook.operations.collect import gathering, page, znodes
 from runbook.operations.collect.bundle import Bundle
 from runbook.operations.collect.masking import mask_sources, masked
 from runbook.operations.collect.sources import container_variables, containers_of, log_directories, sources, variables
@@ -102,7 +102,7 @@ class CollectDiagnostics(Operation):
         self._findings = (
             *find_causes(ExaminedCluster(self.site, self.hosts()), hosts=answering).findings(self.site.name),
             *(finding for host in collected for finding in host.findings),
-            *map(findings.of_incident, happened),
+            *(incident.finding for incident in happened),
         )
         names, files = [host.name for host in extent.hosts], bundle.files()
         period = extent.since, extent.until
@@ -164,8 +164,8 @@ class CollectDiagnostics(Operation):
         for part in parts:
             bundle.add(host.name, part, part.text)
         clock = HostClock.of(facts(output.stdout)["zone"], skew(output), extent.until)
-        host_findings = tuple(findings.of_host(host.name, parts))
-        return Collected(host.name, host_findings, incidents(self.site, host.name, parts, clock))
+        findings = tuple(gathering.report_late(host.name, parts))
+        return Collected(host.name, findings, incidents(self.site, host.name, parts, clock))
 
 
 def _build_unreachable_result(host: str, output: Output) -> Collected:

@@ -10,9 +10,11 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from runbook._util.wording import first
 from runbook.engine.probes import timed
 from runbook.hosts.ssh.shell import quote
 from runbook.operations.collect.sources import HostSource
+from runbook.views.findings import Finding, Severity
 
 TIMED_OUT = (124, 137)
 """Exit statuses of `timeout`: the source was terminated, or killed because it ignored SIGTERM."""
@@ -107,6 +109,12 @@ class SourceOutput:
         if int(status) in TIMED_OUT and not content.endswith(b"\n"):
             content = content[: content.rfind(b"\n") + 1]
         return cls(name, content.decode("utf-8", "replace"), cut, int(status))
+
+
+def report_late(host: str, sources: Iterable[SourceOutput]) -> Iterator[Finding]:
+    if late := [source.name for source in sources if source.timed_out]:
+        hint = "a hanging program may be the cause of the outage; increase source_seconds if the host is only slow"
+        yield Finding(host, "some sources did not end in time", first(late, 5), hint, Severity.WARNING)
 
 
 def outputs(stdout: str) -> Iterator[SourceOutput]:

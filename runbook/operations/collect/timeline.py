@@ -8,11 +8,13 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, timezone
 
+from runbook._util.wording import plural
 from runbook.cluster.causes import Area, KnownCause
 from runbook.cluster.causes.catalogue import causes_of
 from runbook.cluster.causes.cause import in_general
 from runbook.operations.collect.gathering import SourceOutput
 from runbook.site import Site
+from runbook.views.findings import Finding
 
 AREAS: Mapping[str, tuple[Area, ...]] = {
     "mesos": (Area.MASTERS, Area.SLAVES, Area.APPS),
@@ -87,6 +89,14 @@ class Incident:
     @property
     def last(self) -> datetime:
         return max(self.times)
+
+    @property
+    def finding(self) -> Finding:
+        period = f"{self.first:%Y-%m-%d %H:%M:%S} UTC"
+        if len(self.times) > 1:
+            period = f"{plural(len(self.times), 'line')} from {period} to {self.last:%H:%M:%S}"
+        failure = self.failure
+        return Finding(self.host, failure.cause, f"{period}: {self.line}", self.hint, failure.severity, id=failure.id)
 
 
 @dataclass(frozen=True)

@@ -16,7 +16,7 @@ from runbook._util.hashing import file_sha256
 from runbook.engine.hosts import Hosts, Output
 from runbook.errors import ChapterFailed, HostUnreachable, ParameterError
 from runbook.hosts.ssh.shell import Piece
-from runbook.operations.collect import CollectDiagnostics, findings, gathering, znodes
+from runbook.operations.collect import CollectDiagnostics, gathering, znodes
 from runbook.operations.collect.gathering import SourceOutput
 from runbook.operations.collect.masking import mask_sources, masked
 from runbook.operations.collect.sources import ALWAYS, HostSource, sources, variables
@@ -226,8 +226,7 @@ def test_recorded_failures_are_found_once() -> None:
     assert any("Incompatible slave info" in item.line for item in found.values())
     killed = found["event.process-killed"]
     assert (killed.program, len(killed.times), killed.file) == ("kernel", 2, "journal.txt")
-    finding = findings.of_incident(killed)
-    assert finding.evidence.startswith("2 lines from 2026-11-30 10:00:01 UTC to 10:00:03: ")
+    assert killed.finding.evidence.startswith("2 lines from 2026-11-30 10:00:01 UTC to 10:00:03: ")
 
 
 def test_failures_of_zookeeper_have_complete_hints() -> None:
@@ -240,7 +239,7 @@ def test_failures_of_zookeeper_have_complete_hints() -> None:
 
 def test_sources_that_timed_out_are_reported() -> None:
     sources = [SourceOutput("disk.txt", "", 0, 0), SourceOutput("docker.txt", "", 0, 124)]
-    (finding,) = findings.of_host("node1", sources)
+    (finding,) = gathering.report_late("node1", sources)
     assert (finding.evidence, finding.severity) == ("docker.txt", Severity.WARNING)
 
 
