@@ -442,8 +442,7 @@ def had_envelope(directory: Path, digest: object) -> bool:
 
 
 def envelope_digests(directory: Path) -> list[str]:
-    """Return the hashes of a record's statement envelope: unsigned, then after each signature; empty if the file is
-    missing."""
+    """Return the hashes of a record's envelope: unsigned, then after each signature; none if it is missing."""
     try:
         data = files.read(directory / PROVENANCE)
     except RecordError, OSError:

@@ -112,9 +112,7 @@ class AdoptedMySql:
 
 
 def _is_accepted(name: str, value: Any) -> bool:
-    """Return whether the parameter `mysql.NAME` may have a value: valid, no reserved name, enough memory, one
-    instance.
-    """
+    """Return whether `mysql.NAME` may have a value: valid, no reserved name, enough memory, one instance."""
     try:
         mysql = MySqlParameters.model_validate({name: value})
     except ValidationError:

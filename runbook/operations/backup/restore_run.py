@@ -214,9 +214,7 @@ class RestoreRun:
         return CheckOutcome(True, f"the store lists no interrupted restore; the part could not be examined: {cause}")
 
     def _ask_at_gates(self, plans: Plans) -> bool:
-        """Ask at the gates not yet in `_approved` (a plan records them), and add them. Return whether there
-        were any.
-        """
+        """Ask at the gates not yet in `_approved` (a plan records them), and add them. Return whether any was new."""
         unapproved = [
             request for request in self._build_gate_requests(plans) if not request.consequences <= self._approved
         ]

@@ -142,9 +142,7 @@ class BackUp(Operation):
     arguments: Arguments
 
     def configure(self, *values: object, **given: object) -> None:
-        """Validate the arguments, and store the recipients, the directory and the parts to save. Raises
-        ParameterError.
-        """
+        """Validate the arguments, and store the recipients, the directory and the parts. Raises ParameterError."""
         super().configure(*values, **given)
         if not (self.arguments.recipients or self.arguments.unencrypted):
             self.arguments = self.arguments.model_copy(update={"recipients": self.site.backups.recipients})

@@ -98,9 +98,7 @@ class SectionComparison:
         self.gone = tuple(dict.fromkeys(seen.title for seen in gone))
 
     def _resolve_acceptances(self, earlier: SectionMemory) -> dict[str, dict[str, float | None]]:
-        """Return the items and measures that each acceptance covers: as stored, else of the last check, else
-        today's.
-        """
+        """Return the items and measures of each acceptance: as stored, else of the last check, else today's."""
         before: dict[tuple[str, str], dict[str, float | None]] = {}
         for seen in earlier.sightings:
             if seen.severity is Severity.WARNING:

@@ -188,9 +188,7 @@ class SlaveOperation(Operation):
     def _scale_back(
         self, site: Site, host: HostParameters, sizes: OriginalSizes, approved: Collection[Surplus] = ()
     ) -> None:
-        """Scale back the apps that a drain left scaled up, and remove the host's file of sizes. Ask unless
-        `approved`.
-        """
+        """Scale back the apps that a drain left larger, and remove the host's file of sizes. Ask unless `approved`."""
 
         def requests(surpluses: Mapping[str, Surplus]) -> list[GateRequest]:
             most = {surplus.app: surplus.now for surplus in approved}
@@ -208,9 +206,7 @@ class SlaveOperation(Operation):
     def _warn_of_changed_apps(
         sizes: OriginalSizes, apps: Mapping[str, MarathonApp], surpluses: Collection[str]
     ) -> None:
-        """Warn of each app that is larger than before an earlier drain, but stays so because someone changed
-        it since.
-        """
+        """Warn of each app that an earlier drain left larger, and that stays so because someone has changed it."""
         for name, size in sizes.sizes.items():
             if name in apps and name not in surpluses and (now := apps[name].instances) > size:
                 text = f"{name} keeps its {now} instances: it had {size} before an earlier drain, but was changed since"

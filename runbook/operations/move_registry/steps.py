@@ -232,9 +232,7 @@ class RetiredContainer(FactStep):
         return (InspectedContainer(self.name),)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        """Return the gated change that stops the container; None if it is missing, or stopped with no restart
-        policy.
-        """
+        """Return the gated stop of the container; None if it is missing, or stopped with no restart policy."""
         container = named_container(host, self.name)
         if container is None:
             return None

@@ -120,9 +120,7 @@ class AppPlanner:
         return AppRestore(app, summary, starts=transition.starts, gates=gates, rows=rows if gates else ())
 
     def _plan_creation(self, app: SavedApp) -> AppRestore:
-        """Plan to create a missing app, with a gate if it may start without its data, or beside another
-        writer of it.
-        """
+        """Plan to create a missing app, with a gate if it may start without its data, or beside another writer."""
         if obstacle := self._describe_refusal(app, None):
             return AppRestore(app, "create", exists=False, obstacle=obstacle)
         transition = self._add_other_writers(AppTransition.creating(app.definition))

@@ -167,11 +167,9 @@ class DatabaseBeside(DatabasePart):
                 )
                 yield f"{item.path} has generated columns; to copy rows back: {statement}"
         if children := _find_referring_tables(console, tables):
-            yield (
-                Note.warning(
-                    f"a cascade may have changed these referring tables, which are not selected: "
-                    f"{first(children, 10)}; add them to --tables, or load them afterwards with another name for --into"
-                )
+            yield Note.warning(
+                f"a cascade may have changed these referring tables, which are not selected: "
+                f"{first(children, 10)}; add them to --tables, or load them afterwards with another name for --into"
             )
         if recorded := backup.manifest.parts[self.name].get("binary_log"):
             position = LogPosition(**recorded)

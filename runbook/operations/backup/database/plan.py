@@ -395,11 +395,9 @@ class DatabaseComparison:
             referred = parents(self._keys, [item]) | _list_saved_parents({item: state})
             for words, tables in (("is referred to by", referring), ("refers to", referred)):
                 if paths := sorted(table.path for table in tables - self._chosen - self._wanted.keys()):
-                    yield (
-                        Note.warning(
-                            f"{item.path} {words} {first(paths, 10)}, which this restore leaves out; "
-                            "rows without a parent are counted afterwards"
-                        )
+                    yield Note.warning(
+                        f"{item.path} {words} {first(paths, 10)}, which this restore leaves out; "
+                        "rows without a parent are counted afterwards"
                     )
 
     def _list_notes(self, accounts: Accounts, unfinished: Collection[SqlItem]) -> Iterator[str]:
@@ -413,20 +411,16 @@ class DatabaseComparison:
             yield Note.warning(f"left as they are, because they could not be saved: {first(saved.catalog.spared, 10)}")
         present = (name for name in self._accounts if name in self._existing and name not in accounts)
         if other := [name for name in present if self._has_unsaved_settings(name)]:
-            yield (
-                Note.warning(
-                    f"these accounts keep further grants, another password or other options than in {ACCOUNTS}: "
-                    f"{first(other, 10)}; to get the saved ones, drop these accounts and restore again. "
-                    "Their clients are locked out until then, and afterwards if the password has changed; "
-                    "never drop root"
-                )
+            yield Note.warning(
+                f"these accounts keep further grants, another password or other options than in {ACCOUNTS}: "
+                f"{first(other, 10)}; to get the saved ones, drop these accounts and restore again. "
+                "Their clients are locked out until then, and afterwards if the password has changed; "
+                "never drop root"
             )
         if unfinished:
-            yield (
-                Note.warning(
-                    f"another restore has not finished {first(sorted(map(str, unfinished)), 10)}: "
-                    f"run it again, or accept their state with DROP DATABASE {UNFINISHED}"
-                )
+            yield Note.warning(
+                f"another restore has not finished {first(sorted(map(str, unfinished)), 10)}: "
+                f"run it again, or accept their state with DROP DATABASE {UNFINISHED}"
             )
         yield from self.limits()
 

@@ -274,9 +274,7 @@ class DatabaseRestore:
                 self._record_failure(item, f"{reason}; restore again, or accept that with DROP DATABASE {UNFINISHED}")
 
     def _replace_item(self, item: SqlItem) -> str:
-        """Create or replace an item that stores no rows, and return "". On failure, recreate the former one;
-        say why.
-        """
+        """Create or replace an item that stores no rows. On failure, recreate the former one, and return why."""
         console, database = self._console, identifier(item.database)
         console.announce(f"create {item}")
         try:

@@ -219,9 +219,7 @@ class MarathonZnodes(RestorablePart):
                 raise BackupError(error.message, "stop all instances of Marathon first") from error
 
     def _list_differences(self, backup: Backup, current: StateSummary | None) -> tuple[Difference, ...]:
-        """Return the row that replaces the znodes; if they equal the backup, ask the hosts for leftover start
-        blocks.
-        """
+        """Return the row that replaces the znodes; if they are as saved, ask the hosts for leftover start blocks."""
         if _is_restored(backup, current):
             return tuple(self._find_start_blocks())
         summary = f"replace {current or 'znodes that cannot be read'} by {backup.manifest.parts[self.name]['text']}"
