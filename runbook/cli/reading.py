@@ -182,7 +182,7 @@ def _print_list(rows: Sequence[RecordRow]) -> None:
     cells = [[*map(_format_cell, _list_cells(row))] for row in rows]
     widths = [max(map(cell_len, column)) for column in zip_longest(HEADINGS, *cells, fillvalue="")]
     count = _count_fitting_columns(widths, console.width)
-    if all(text.isprintable() for row in cells for text in row) and count > HEADINGS.index("ran"):
+    if _are_printable(cells) and count > HEADINGS.index("ran"):
         lines = _align_columns((HEADINGS, *cells), widths[:count])
         console.print(Text(lines[0], "table.header"))
         click.echo("".join(f"{line}\n" for line in lines[1:]), nl=False)
@@ -202,6 +202,10 @@ def _print_list(rows: Sequence[RecordRow]) -> None:
 def _name_missing_columns(shown: int) -> None:
     if shown < len(HEADINGS):
         click.echo(f"no room for: {', '.join(HEADINGS[shown:])}; a pipe or --json has them")
+
+
+def _are_printable(rows: Sequence[Sequence[str]]) -> bool:
+    return all(text.isprintable() for row in rows for text in row)
 
 
 def _count_fitting_columns(widths: Sequence[int], room: int) -> int:

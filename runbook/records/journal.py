@@ -248,12 +248,12 @@ def backwards(text: bytes) -> Iterator[Entry]:
         end = before
 
 
-def verify(path: Path, text: bytes | None = None) -> list[Fault]:
+def verify(path: Path, last: object = None, text: bytes | None = None) -> list[Fault]:
     """Return the faults of a journal, as `faults_of` does.
 
     `text` is the content of the file, if it was already read. Raises the same errors as `files.read`.
     """
-    return faults_of(path, ParsedJournal(files.read(path) if text is None else text))
+    return faults_of(path, ParsedJournal(files.read(path) if text is None else text), last)
 
 
 def faults_of(path: Path, content: ParsedJournal, last: object = None) -> list[Fault]:

@@ -32,10 +32,15 @@ class DaemonAnswer:
         problems = []
         for address in dict.fromkeys(addresses):
             try:
-                return _ASKS[role](site, address, port)
+                return _ask_daemon(site, role, address, port)
             except ServiceError as error:
                 problems.append(error.message)
         return cls(problem=problems[0])
+
+
+def _ask_daemon(site: Site, role: Role, address: str, port: int) -> DaemonAnswer:
+    """Return the version and the flags that a role's daemon reports at an address. Raises ServiceError."""
+    return _ASKS[role](site, address, port)
 
 
 def _ask_marathon(site: Site, address: str, port: int) -> DaemonAnswer:
