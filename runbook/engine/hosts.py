@@ -312,6 +312,7 @@ class Hosts:
         sent = {host.name: recording.sending(host.name, label, question(script)) for host in self.members}
         outputs = self.run(script, deadline)
         for host, output in outputs.items():
+            self.session(host).close_kept_shell()
             if output.error is None or may_have_run(output.error):
                 sent[host].end(output.status, output.printed)
             else:

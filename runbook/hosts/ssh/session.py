@@ -263,6 +263,13 @@ class SshSession:
                 self._connection.close()
                 self._connection = None
 
+    def close_kept_shell(self) -> None:
+        """Give the next script a new shell. Call it for each change, which may alter what a login finds."""
+        with self._lock:
+            if self._kept_shell is not None:
+                channels.close(self._kept_shell)
+                self._kept_shell = None
+
     # scripts
 
     def execute(
@@ -320,9 +327,8 @@ class SshSession:
                 watchdog.renew()
                 emit_progress("the script makes progress", host=self.name)
 
-            if exclusive and self._kept_shell is not None:  # the change may alter what a login finds
-                channels.close(self._kept_shell)
-                self._kept_shell = None
+            if exclusive:
+                self.close_kept_shell()
             if pieces and all(piece.shares_shell for piece in pieces) and self._can_keep_shell and not exclusive:
                 status = self._run_in_kept_shell(watchdog, script.removesuffix(EXIT), reader)
             else:
@@ -417,7 +423,7 @@ class SshSession:
         """Stop using the connection for new channels. Close all that were set aside, and have no open channel."""
         assert self._connection is not None
         if self._kept_shell is not None:  # it may hold the only session that sshd allows
-            channels.close(self._kept_shell)
+            self.close_kept_shell()
             self._can_keep_shell = False
         self._set_aside.append(self._connection)
         self._connection = None

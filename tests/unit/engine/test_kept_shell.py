@@ -7,7 +7,7 @@ import pytest
 
 from runbook.hosts.ssh.session import DeadlinePassed, ShellBroken, SshSession
 from runbook.hosts.ssh.shell import Frame, Piece
-from tests.support.hosts.loopback import ask, deadline_at, soon
+from tests.support.hosts.loopback import Fleet, ask, deadline_at, soon
 from tests.support.hosts.ssh_server import Faults, SshServer
 
 
@@ -34,6 +34,15 @@ def test_a_reading_after_a_change_sees_what_a_new_login_sees(server: SshServer, 
     assert read(session, "echo $SHOP").out == "old\n"
     read(session, "echo export SHOP=new > profile", exclusive=True)
     assert read(session, "echo $SHOP").out == "new\n"
+
+
+def test_a_reading_after_an_operators_command_sees_what_a_new_login_sees(fleet: Fleet, server: SshServer) -> None:
+    server.faults.login_shell = ". ./profile; exec /bin/sh -s"
+    (server.home / "profile").write_text("export SHOP=old")
+    with fleet.hosts() as hosts:
+        assert read(hosts.session("node1"), "echo $SHOP").out == "old\n"
+        hosts.run_own("echo export SHOP=new > profile")
+        assert read(hosts.session("node1"), "echo $SHOP").out == "new\n"
 
 
 def test_the_shell_ends_with_the_session(server: SshServer, session: SshSession) -> None:
