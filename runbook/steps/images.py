@@ -78,7 +78,7 @@ def archived(file: Path) -> Mapping[str, str]:
 def _read_image_ids(file: Path) -> Mapping[str, str]:
     """Return the image ids by tag, from the archive's manifest.json and the configurations that it names."""
     small: dict[str, bytes] = {}
-    with tarfile.open(file, "r|*") as archive:  # as a stream: seeking back in a gzipped archive unpacks it again
+    with tarfile.open(file) as archive:  # only forwards: seeking back in a gzipped archive unpacks it again
         for member in archive:
             content = archive.extractfile(member) if member.isreg() and member.size <= _SMALL else None
             if content is not None:
