@@ -11,6 +11,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Self
 
+lazy from rich.console import Console
+
 MAY_HAVE_CHANGED = "the change may have been made"
 """Ends the summary of a step whose script was cut off."""
 RENEW = "renew the shipped notebooks with `runbook init --upgrade DIRECTORY`"
@@ -71,8 +73,6 @@ class RunbookError(Exception):
         lines = [f"{type(self).__name__}: {self}"]
         result = getattr(self, "result", None)
         if result is not None and not getattr(self, "displayed", False):
-            from rich.console import Console
-
             console = Console(width=120, color_system="standard", force_terminal=True, no_color=False)
             with console.capture() as text:
                 console.print(result)

@@ -6,6 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
 from typing import Any
 
+lazy import tenacity
+
 WORKERS = 32
 """Default number of concurrent calls. More gains nothing for 300 hosts with 20 ms of latency."""
 
@@ -53,7 +55,6 @@ def poll[T](
     Returns the last answer, even if it does not satisfy `until`. `waiting` is called with each answer that does not,
     before the next call.
     """
-    import tenacity  # imports tornado and asyncio
 
     def last_answer(state: tenacity.RetryCallState) -> Any:
         assert state.outcome is not None

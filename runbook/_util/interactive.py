@@ -6,6 +6,8 @@ import socket
 import sys
 from typing import Any
 
+lazy from IPython.core.getipython import get_ipython
+
 
 def is_interactive() -> bool:
     """Return True in a notebook that a person runs cell by cell, False under papermill, nbclient and in programs.
@@ -30,8 +32,6 @@ def is_kernel() -> bool:
 def _get_kernel() -> Any:
     if "IPython" not in sys.modules:  # no Jupyter kernel; importing IPython here would slow down every program
         return None
-    from IPython.core.getipython import get_ipython
-
     return getattr(get_ipython(), "kernel", None)  # IPython in a terminal has no Jupyter kernel
 
 

@@ -2,6 +2,8 @@
 
 from collections.abc import Sequence
 
+lazy import humanize
+
 from runbook._util.numbering import is_chapter_number
 
 FURTHER_GATES = "If tasks move to a host before its turn, the apply asks again."
@@ -26,8 +28,6 @@ def chapter_heading(number: str, title: str) -> str:
 
 def size(count: int | None) -> str:
     """Return a number of bytes in decimal units, as Docker prints them (`1.5 MB`); empty if it is unknown."""
-    import humanize  # every command imports this module, and few print a size
-
     return "" if count is None else humanize.naturalsize(count)
 
 

@@ -9,8 +9,6 @@ A host is *silent* once it was found not to answer over SSH. `require_fresh_fact
 a change or a wait must not rest on it. A section that has used the cache then begins again.
 """
 
-from __future__ import annotations
-
 import html
 import textwrap
 import time
@@ -20,9 +18,11 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import compress
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 lazy import pandas as pd
+lazy from rich.console import Console, ConsoleOptions, RenderResult
+lazy from rich.text import Text
 
 from runbook._util.concurrency import poll, run_concurrently
 from runbook.engine.first_pass import require_fresh_facts
@@ -45,11 +45,7 @@ from runbook.secrets import redact
 from runbook.views.cells import to_typed
 from runbook.views.marks import LITERAL, MARKS
 from runbook.views.tables import Table, folded, text_rows
-
-if TYPE_CHECKING:
-    from rich.console import Console, ConsoleOptions, RenderResult
-
-    from runbook.hosts.ssh.session import SshSession
+lazy from runbook.hosts.ssh.session import SshSession
 
 NOT_ANSWERING = (EndpointUnreachable, EndpointTimeout, NotReady, NoLeader, LeaderUnreachable, HostUnreachable)
 """Errors that leave a claim undecided: the service or host that could decide it does not answer."""
@@ -171,8 +167,6 @@ class CheckResult:
         return {"text/plain": str(self)}
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
-        from rich.text import Text
-
         mark = MARKS[self.verdict]
         yield Text(f"{mark.symbol} {self.name}{self._verdict_suffix}", style=mark.tone.style)
         yield Text(f"  {self.outcome.text} ({self.seconds:.1f} s)")

@@ -1,13 +1,12 @@
 """Commands that an operator runs from a cell. No one knows what they change, so the record names each."""
 
-from __future__ import annotations
-
 import sys
 import threading
 import traceback
 from collections.abc import Collection, Iterable, Mapping
 from types import CodeType, FrameType
-from typing import TYPE_CHECKING
+
+lazy import pandas as pd
 
 from runbook._util.wording import first
 from runbook.engine.first_pass import require_fresh_facts
@@ -15,10 +14,8 @@ from runbook.errors import ParameterError, Problem
 from runbook.events import Note, emit
 from runbook.hosts.executions import script_text
 from runbook.secrets import mask
-
-if TYPE_CHECKING:
-    from runbook.site import Site
-    from runbook.views.tables import Table
+lazy from runbook.site import Site
+lazy from runbook.views.tables import Table
 
 NAMED = 100
 """Maximum number of characters of a command in a note or a caption."""
@@ -77,10 +74,6 @@ def foresee(script: str, hosts: list[str]) -> None:
 
 def tabulate(script: str, outputs: Mapping[str, tuple[int | None, str]], left_out: Collection[str]) -> Table:
     """Return a table with a row for each distinct exit status and output, masked, and one for the hosts `left_out`."""
-    import pandas as pd
-
-    from runbook.views.tables import Table
-
     hosts: dict[tuple[int | None, str], list[str]] = {}
     for host, (status, printed) in outputs.items():
         hosts.setdefault((status, printed), []).append(host)

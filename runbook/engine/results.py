@@ -1,13 +1,12 @@
 """The results of a call: one for each step on each host. `result_table.py` arranges them for people."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Self
+from typing import Self
 
 lazy import pandas as pd
+lazy from rich.console import Console, ConsoleOptions, RenderResult
 
 from runbook.engine.diff import masked_diff
 from runbook.engine.modes import Mode, Status
@@ -21,8 +20,6 @@ from runbook.views.change_table import ChangeTable
 from runbook.views.lines import fitted
 
 # Importing rich takes longer than the work on a few hosts, so it is imported only to show something.
-if TYPE_CHECKING:
-    from rich.console import Console, ConsoleOptions, RenderResult
 
 BAD = frozenset({Status.FAILED, Status.UNREACHABLE})
 

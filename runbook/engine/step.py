@@ -11,23 +11,18 @@ A *wave* is a group of steps on one host that are planned from one reading and a
 `reads` and `withholds` tell the engine how steps depend on each other. `steps/permissions.py` is a short example.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING
 
 from runbook.engine.change import Change
 from runbook.engine.diff import ABSENT, Differences, before_after
 from runbook.hosts.facts.fact import AnyFact
-
-if TYPE_CHECKING:
-    from runbook.engine.checks import Precondition
-    from runbook.hosts.facts.host import HostFacts
-    from runbook.site import Role, Site
+lazy from runbook.engine.checks import Precondition
+lazy from runbook.hosts.facts.host import HostFacts
+lazy from runbook.site import Role, Site
 
 ANYTHING = "*"
 """The value in `FactStep.touches` for effects that cannot be foreseen, such as those of a package's scriptlets."""

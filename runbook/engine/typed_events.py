@@ -4,16 +4,12 @@ docs/record-format.md describes their fields. A field that an entry lacks has it
 a record must open with whatever a user's own step or check has put there.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from runbook.engine.modes import DOES_NOT_APPLY, NOT_SELECTED, Mode, Status, Verdict, WriteState
-
-if TYPE_CHECKING:
-    from runbook.engine.gates.cost import GateCost
+lazy from runbook.engine.gates.cost import GateCost
 
 Rows = Sequence[Mapping[str, str]]
 """A table as it was shown."""
@@ -142,8 +138,6 @@ class _GateQuestion(TypedEvent):
 
     @property
     def cost(self) -> GateCost:
-        from runbook.engine.gates.cost import GateCost  # it loads pydantic, which a list of records does not need
-
         return GateCost.recorded(self.stored)
 
 

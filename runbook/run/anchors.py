@@ -29,6 +29,7 @@ from runbook.hosts.ssh.shell import quote
 from runbook.records import index, record, verification
 from runbook.records.history import History
 from runbook.site import Site
+lazy from runbook.engine.hosts import Hosts
 
 KEPT = 100
 """The number of anchors that the znode keeps."""
@@ -284,8 +285,6 @@ def log_script(anchor: Anchor) -> str:
 
 def log(site: Site, names: Iterable[str], anchor: Anchor) -> dict[str, str]:
     """Write an anchor to the system log of hosts. Return the problem of each host where that failed, by its name."""
-    from runbook.engine.hosts import Hosts  # a record without changes need not load SSH
-
     with Hosts.of(site) as hosts:
         outputs = hosts.only(*names).run(log_script(anchor), PATIENCE)
     return {host: output.failure() for host, output in outputs.items() if not output.ok}
@@ -298,8 +297,6 @@ def anchors_in(text: str) -> list[Anchor]:
 
 def logged(site: Site) -> dict[str, list[Anchor] | str]:
     """Return the anchors in the system log of each host by its name, or the problem that prevented reading it."""
-    from runbook.engine.hosts import Hosts
-
     with Hosts.of(site) as hosts:
         outputs = hosts.run(LOGGED, PATIENCE)
     return {

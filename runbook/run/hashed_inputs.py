@@ -1,20 +1,16 @@
 """Hash the input files of a run, and compare them with those of its reviewed plan."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from runbook.run import loaded, notebooks
 from runbook.run.approvals.last_plan import terminal_name
 from runbook.run.cells.parameter_cells import select_own
 from runbook.site import Site
 from runbook.site.digest import SUFFIXES
-
-if TYPE_CHECKING:
-    from runbook.run.approvals.reviewed_plan import ReviewedPlan
+lazy from runbook.run.approvals.reviewed_plan import ReviewedPlan
 
 
 @dataclass(frozen=True)

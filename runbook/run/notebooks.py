@@ -1,13 +1,15 @@
 """The notebooks of the chapters: which ones a rollout runs, and with which parameters."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from nbformat import NotebookNode
+lazy from papermill.iorw import load_notebook_node
+lazy from papermill.parameterize import parameterize_notebook
 
 from runbook import own
 from runbook._util.hashing import file_sha256
@@ -21,9 +23,7 @@ from runbook.site.digest import digest_in_effect
 from runbook.site.errors import did_you_mean
 from runbook.site.rollout_secrets import secret_references
 from runbook.site.values import shortened
-
-if TYPE_CHECKING:  # a chapter's kernel uses this module too, and need not import nbformat and papermill
-    from nbformat import NotebookNode
+lazy from runbook.run.kernels import engine
 
 KERNEL = "python3"
 ELSEWHERE = "change to your working directory, or name the directory of the notebooks with --notebooks"
@@ -92,8 +92,6 @@ class Notebook:
         return self.path.is_file() and own.__name__.encode() in self.path.read_bytes()
 
     def _load_node(self) -> NotebookNode:
-        from papermill.iorw import load_notebook_node
-
         nb: NotebookNode = load_notebook_node(str(self.path))
         return nb
 
@@ -103,10 +101,6 @@ class Notebook:
         `optional` parameters are left out if the notebook does not have them, or `parameters` has. Raises
         ParameterError if the notebook lacks any of `parameters`.
         """
-        from papermill.parameterize import parameterize_notebook
-
-        from runbook.run.kernels import engine
-
         nb = self._load_node()
         nb.metadata.papermill["input_path"] = str(self.path)
         present = engine.parameters_of(nb)

@@ -4,13 +4,11 @@ Its record has the options of the command that would do the same. So papermill, 
 apply a plan that another has made.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 from runbook._util.interactive import is_batch
 from runbook._util.paths import from_notebook
@@ -25,10 +23,8 @@ from runbook.run.notebooks import Notebook, notebooks_in
 from runbook.run.resuming.scope import EVERYTHING, Scope
 from runbook.secrets import mask_data
 from runbook.site.arguments import NOTEBOOK, names_in
-
-if TYPE_CHECKING:
-    from runbook.engine.gates.consent import Consent
-    from runbook.site import Site
+lazy from runbook.engine.gates.consent import Consent
+lazy from runbook.site import Site
 
 
 @dataclass(frozen=True)

@@ -3,8 +3,6 @@
 Each question is a line of JSON on a connection of its own to a Unix socket in a private directory; so is its answer.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket
@@ -14,7 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import msgspec
 
@@ -29,9 +27,7 @@ from runbook.hosts.facts.cache import FactStore
 from runbook.run import loaded
 from runbook.site import Site
 from runbook.site.digest import digest_in_effect
-
-if TYPE_CHECKING:
-    from runbook.run.approvals.terminal import Terminal
+lazy from runbook.run.approvals.terminal import Terminal
 
 VARIABLE = "RUNBOOK_SUPERVISOR"
 """Environment variable that passes the path of the socket to the Jupyter kernels of a rollout."""

@@ -1,7 +1,5 @@
 """Which host led each service over time, and when none did."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass

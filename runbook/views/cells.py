@@ -7,12 +7,11 @@ A table is built once, as it is shown and recorded. Plain numbers need nothing. 
 `to_typed(cells)` then has the dtypes `boolean` and `datetime64`. No type is guessed from a text: `1.10` is a version.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any, Self
 
+lazy import humanize
 lazy import pandas as pd
 
 TIME = "datetime64[ns, UTC]"
@@ -91,8 +90,6 @@ def time_cell(time: datetime | float | None, pattern: str = "%Y-%m-%d %H:%M:%S")
 
 def span_cell(span: timedelta | float | None, months: bool = True) -> Cell:
     """Return a duration that is shown like `3 days`. A number is in seconds."""
-    import humanize
-
     if span is None:
         return NO_SPAN
     if not isinstance(span, timedelta):

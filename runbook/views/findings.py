@@ -1,22 +1,17 @@
 """Findings: what a diagnosis found wrong with the cluster, with cause, evidence and hint."""
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field, fields
 from enum import StrEnum
 from itertools import takewhile
-from typing import TYPE_CHECKING, Any, ClassVar, Self
+from typing import Any, ClassVar, Self
 
 lazy import pandas as pd
+lazy from rich.console import Console, ConsoleOptions, RenderResult
 
 from runbook.views.cells import to_typed
 from runbook.views.marks import MARKS
-
-if TYPE_CHECKING:
-    from rich.console import Console, ConsoleOptions, RenderResult
-
-    from runbook.views.tables import Table
+lazy from runbook.views.tables import Table
 
 NO_ACCESS_ID = "runbook.no-access"
 """The id of the finding that this machine could not ask a host or a service."""
@@ -216,8 +211,6 @@ class Findings:
     @property
     def table(self) -> Table:
         """The findings as a table."""
-        from runbook.views.tables import Table
-
         rows = [(item.subject, item.marked_cause, item.evidence, item.way_out) for item in self]
         frame = pd.DataFrame(rows, columns=self.COLUMNS)
         return Table(frame, self._heading, states=("cause",), headings={"host": "where"})

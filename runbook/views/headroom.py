@@ -1,7 +1,5 @@
 """How near several measured values are to their limits: a bar per value, the fullest first."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import astuple, dataclass, fields
 

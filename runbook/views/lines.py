@@ -1,16 +1,13 @@
 """Lines for a terminal, a log or a mail: indented, coloured, and wrapped so that names and commands stay whole."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
+
+lazy from rich.cells import cell_len
+lazy from rich.text import Text
 
 from runbook._util.stdio import VISIBLE
-
-if TYPE_CHECKING:  # the engine imports this module, and rich takes longer than its work on a few hosts
-    from rich.text import Text
 
 INDENT = "  "
 _WORD = re.compile(r"( *)((?:`[^`]*`|[^ ])+)")
@@ -53,9 +50,6 @@ def paragraphs(*blocks: Iterable[Line]) -> list[Line]:
 
 def fitted(lines: Iterable[Line], width: int) -> Iterator[Text]:
     """Yield the lines as they are printed in `width` columns, with control characters as symbols."""
-    from rich.cells import cell_len
-    from rich.text import Text
-
     for line in lines:
         for part in line.text.split("\n"):
             text = (INDENT * line.depth + part).translate(VISIBLE)
@@ -72,8 +66,6 @@ def plain(lines: Iterable[Line], width: int) -> list[str]:
 
 def _wrap_text(text: str, width: int) -> Iterator[str]:
     """Break a text between words. Further rows are indented by one more level."""
-    from rich.cells import cell_len
-
     margin = " " * (len(text) - len(text.lstrip(" "))) + INDENT
     row = ""
     for blanks, word in _WORD.findall(text):

@@ -5,8 +5,6 @@ hosts, so that it looks the same with 3 hosts and with 300; the lower part has a
 all roles, it also shows which of them work; more than MANY hosts are then drawn as small squares.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass

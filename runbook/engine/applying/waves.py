@@ -14,6 +14,8 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+lazy import pandas as pd
+
 from runbook._util.concurrency import run_concurrently
 from runbook.engine.applying.limited import LimitedWaves
 from runbook.engine.applying.run import HostRun
@@ -314,8 +316,6 @@ def _split_by_gate(host: str, changes: Sequence[tuple[FactStep, Change]]) -> Ite
 
 def _build_request(gate: str, changes: Sequence[_GatedChange]) -> GateRequest:
     """Return one approval prompt for these changes, with a table row for each host and step."""
-    import pandas as pd
-
     hosts = ", ".join(dict.fromkeys(item.host for item in changes))
     table = pd.DataFrame([(item.host, item.label, item.consequence) for item in changes], columns=list(STEP_COLUMNS))
     covers = tuple(dict.fromkeys(name for item in changes for name in item.covers))

@@ -9,13 +9,12 @@ question, the table shown, and the SHA-256 of both, which is called the request'
 question and table alone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 from datetime import UTC, date, datetime
-from typing import TYPE_CHECKING
+
+lazy import pandas as pd
 
 from runbook._util.interactive import is_interactive, operator
 from runbook.engine.first_pass import require_fresh_facts
@@ -30,9 +29,7 @@ from runbook.errors import GateRefused, SigningError
 from runbook.events import emit, emit_progress
 from runbook.site import GATES, ApprovalParameters, Site
 from runbook.site.roles import ROLES
-
-if TYPE_CHECKING:
-    import pandas as pd
+lazy from runbook.engine.gates.dialog import ask_person
 
 BUTTON_DEADLINE = 600.0
 """Seconds to wait for the press of a button."""
@@ -242,8 +239,6 @@ class Approval:
             if approval.gate == request.name and mismatch(approval, request) is None:
                 return GateAnswer(True, "approval in the parameters", approval.reason)
         if is_interactive():
-            from runbook.engine.gates.dialog import ask_person
-
             text = f"waiting for an answer at the gate {request.name}"
             emit_progress(text, at_gate=True)
             return ask_person(request, self.require_reason, BUTTON_DEADLINE)

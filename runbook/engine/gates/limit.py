@@ -19,6 +19,8 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import asdict, dataclass, field, replace
 
+lazy import pandas as pd
+
 from runbook._util.hashing import sha256
 from runbook.engine.diff import masked_diff
 from runbook.engine.gates.cost import STEP_COLUMNS
@@ -280,8 +282,6 @@ class PlanLimit:
 
     def requests(self, changes: Iterable[ProposedChange]) -> list[GateRequest]:
         """Return one request for the gate `unplanned-change` that lists the changes outside the plan; empty if none."""
-        import pandas as pd
-
         rows = []
         for change in changes:
             if objection := self.on(change.host).objection(change):

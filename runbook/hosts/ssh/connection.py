@@ -3,17 +3,16 @@
 Only the `Login` determines how a host is reached. fabric reads no configuration: see `runbook/site/ssh_config.py`.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import threading
 import time
 from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import paramiko
+lazy import fabric
 
 from runbook.errors import (
     AuthenticationRefused,
@@ -36,9 +35,7 @@ from runbook.hosts.ssh.known_hosts import HostKeyPolicy, KnownKeys, known_keys, 
 from runbook.hosts.ssh.login import Login
 from runbook.hosts.ssh.proxy import ProxySocket
 from runbook.hosts.ssh.transport import RSA, Transport, new_transport
-
-if TYPE_CHECKING:
-    import fabric
+lazy from runbook.hosts.ssh.fabric_connection import FabricConnection, plain_config
 
 FALSE_START = 5.0
 """Seconds for which a failed connection to a gateway is not retried: other hosts behind it get the same error."""
@@ -64,8 +61,6 @@ def connect(login: Login, timeout: float, gateway: fabric.Connection | None = No
     `gateway` is an open connection to `login.gateway`. Without it, the connection opens the jump hosts of the login for
     itself, and closes them when it is closed. Raises HostUnreachable or one of its subclasses.
     """
-    from runbook.hosts.ssh.fabric_connection import FabricConnection, plain_config
-
     known = known_keys(login)
     limit = time_limits.to_answer(timeout, login.connect_timeout)
     authentication = Authentication(login, limit)

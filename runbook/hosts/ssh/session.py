@@ -11,8 +11,6 @@ script moves it. A host is *silent* if it does not answer at all. That is rememb
 (`silence.py`), so that nobody waits for it twice.
 """
 
-from __future__ import annotations
-
 import codecs
 import re
 import threading
@@ -21,9 +19,10 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 import paramiko
+lazy import fabric
+lazy import tenacity
 
 from runbook._util.wording import plural
 from runbook.errors import (
@@ -47,9 +46,6 @@ from runbook.hosts.ssh.sudo import SUDO, SUDO_REFUSED, sudo_hint
 from runbook.hosts.ssh.transport import Transport
 from runbook.hosts.ssh.uploads import Progress, artifact_size, send
 from runbook.secrets import mask
-
-if TYPE_CHECKING:
-    import fabric
 
 CONNECT_TIMEOUT = 15.0
 """Seconds within which a host must answer, including retries, unless it has a ConnectTimeout."""
@@ -213,8 +209,6 @@ class SshSession:
 
         Raises the last attempt's error at the time `limit`. Subclasses of HostUnreachable are not retried.
         """
-        import tenacity  # imports tornado and asyncio
-
         # If the host was reachable before, its sshd may be restarting: retry until the time is up, not just twice.
         stop: tenacity.stop.stop_base = tenacity.stop_before_delay(limit - time.monotonic() - SHORTEST_RETRY)
         if not self._was_reached:

@@ -15,6 +15,8 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+lazy from IPython.core.inputtransformer2 import TransformerManager
+
 from runbook._util.paths import may_import_from_here
 from runbook.errors import RunbookError
 from runbook.run.cells.parameter_cells import INJECTED
@@ -75,7 +77,6 @@ def read_cells(notebook: Path, kind: str, tag: str = "") -> list[str]:
 
 def _walk_code_cells(notebook: Path) -> Iterator[ast.AST]:
     """Yield the AST nodes of the code cells in order of evaluation, without the bodies of functions and classes."""
-    from IPython.core.inputtransformer2 import TransformerManager  # a rollout without a range need not load IPython
 
     def walk(node: ast.AST) -> Iterator[ast.AST]:
         if not isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda | ast.ClassDef):

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 
+lazy from nbformat.v4 import new_code_cell
+
 DEFAULTS, INJECTED = "parameters", "injected-parameters"
 """The tags of the two cells. papermill replaces the second whenever it is given parameters."""
 RECORD = "_runbook_record"
@@ -37,8 +39,6 @@ def is_injected(source: str) -> bool:
 
 def end_approvals(notebook: Any, record: str) -> None:
     """Edit the notebook of a closed record in place: set harmless defaults, and bind its injected values to it."""
-    from nbformat.v4 import new_code_cell  # a rollout's kernel does not need nbformat
-
     tags = [cell.metadata.get("tags", ()) for cell in notebook.cells]
     for cell in notebook.cells:
         if DEFAULTS in cell.metadata.get("tags", ()):

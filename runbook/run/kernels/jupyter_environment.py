@@ -5,6 +5,8 @@ import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+lazy from jupyter_core.paths import jupyter_config_dir
+
 
 @contextmanager
 def isolated() -> Iterator[None]:
@@ -12,8 +14,6 @@ def isolated() -> Iterator[None]:
 
     They could open the server to other origins, or send the notebooks to another machine (JUPYTER_GATEWAY_URL).
     """
-    from jupyter_core.paths import jupyter_config_dir
-
     hidden = _remove_variables()
     os.environ["JUPYTER_NO_CONFIG"] = "1"
     temporary = jupyter_config_dir()  # with that variable, an empty directory that Jupyter creates and never removes

@@ -3,6 +3,7 @@
 import sys
 
 from jupyter_client.kernelspec import NATIVE_KERNEL_NAME, KernelSpec, KernelSpecManager
+lazy from ipykernel.kernelspec import RESOURCES, get_kernel_dict
 
 from runbook.run.kernels import provisioner, startup
 
@@ -20,8 +21,6 @@ class OwnPython(KernelSpecManager):
     def get_kernel_spec(self, kernel_name: str) -> KernelSpec:
         """Return the kernelspec of this name. Raises NoSuchKernel."""
         if kernel_name.lower() == NATIVE_KERNEL_NAME:
-            from ipykernel.kernelspec import RESOURCES, get_kernel_dict
-
             spec = KernelSpec(resource_dir=RESOURCES, **get_kernel_dict())
             spec.argv = [*KERNEL, "-f", "{connection_file}", f"--ext={startup.__name__}"]
             # The operator may have another default, which starts kernels elsewhere.

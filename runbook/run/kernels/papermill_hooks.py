@@ -4,6 +4,9 @@ import sys
 from pathlib import Path
 from typing import Any
 
+lazy from runbook.records import record
+lazy from runbook.run.cells import notebook_copy, parameter_cells
+
 
 def end_recorded_approvals() -> None:
     """Patch papermill's loader, so that a notebook from a closed record cannot reuse its parameters and approvals.
@@ -17,9 +20,6 @@ def end_recorded_approvals() -> None:
 
     def load_notebook_node(notebook_path: Any) -> Any:
         """Load a notebook, and remember its path. If it lies in a record, revoke its approvals in the loaded copy."""
-        from runbook.records import record  # papermill's start does not need these
-        from runbook.run.cells import notebook_copy, parameter_cells
-
         notebook = load(notebook_path)
         notebook_copy.loaded_by_papermill.set(str(Path(str(notebook_path)).absolute()))
         if isinstance(notebook_path, str | Path) and (name := record.find_enclosing(Path(notebook_path))):

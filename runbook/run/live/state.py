@@ -3,6 +3,8 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field, replace
 
+lazy import pandas as pd
+
 from runbook.engine.checks import CheckOutcome, CheckResult
 from runbook.engine.modes import Mode
 from runbook.engine.results import ApplyResult, StepResult
@@ -136,8 +138,6 @@ def _convert_check(event: CheckEvent) -> CheckResult:
     """Return the result that a `check` event describes."""
     table = None
     if event.table:
-        import pandas as pd
-
         table = pd.DataFrame(event.table)
     outcome = CheckOutcome(
         event.holds, event.evidence, table, event.hint, evaluated=event.evaluated, applies=event.applies

@@ -21,6 +21,7 @@ from runbook.run.cells import outline
 from runbook.run.live.view import LiveView
 from runbook.run.open_chapter.run import ChapterRun
 from runbook.secrets import redact
+lazy from runbook.records import results
 
 PREFIX = "show_"
 """How the name of a section begins that only reads."""
@@ -125,8 +126,6 @@ def _call_and_record_result(title: str, method: Callable[[], Any]) -> Any:
 
     If it raises DriftFound, the result of that error is recorded, and the error is raised again.
     """
-    from runbook.records import results  # imports pandas, which some chapters do without
-
     try:
         result = method()
     except DriftFound as drift:

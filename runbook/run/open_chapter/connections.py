@@ -1,9 +1,6 @@
 """Build the `Hosts` of a chapter, with the approvals and limits of its run."""
 
-from __future__ import annotations
-
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from runbook import own
 from runbook.engine.gates.approval import Approval
@@ -23,9 +20,8 @@ from runbook.run.supervision import Terms
 from runbook.secrets import mask
 from runbook.site import Site
 from runbook.site.roles import CLUSTER_ROLES, ROLES
-
-if TYPE_CHECKING:
-    from runbook.run.chapter import Chapter
+lazy from runbook.records.approvals import SecondApproval
+lazy from runbook.run.chapter import Chapter
 
 
 def hosts_for(chapter: Chapter, site: Site, targets: Targets, terms: Terms, launcher: Launcher) -> Hosts:
@@ -69,8 +65,6 @@ def _build_approval(chapter: Chapter, hosts: Hosts, terms: Terms, launcher: Laun
     )
     if chapter.site.allowed_signers is None:
         return approval
-    from runbook.records.approvals import SecondApproval
-
     return replace(approval, second=SecondApproval(chapter.directory, chapter.site.allowed_signers))
 
 

@@ -1,10 +1,8 @@
 """Show why a section has failed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import replace
-from typing import TYPE_CHECKING, cast
+from typing import cast
 
 from IPython.display import display
 
@@ -18,10 +16,11 @@ from runbook.hosts.facts.cache import cache
 from runbook.hosts.ssh import silence
 from runbook.run.kernels import stopping
 from runbook.run.open_chapter.sections import SectionLog, fails_only_for_silent_hosts
-
-if TYPE_CHECKING:
-    from runbook.run.chapter import Chapter
-    from runbook.views.findings import Finding, Findings
+lazy from runbook.cluster.causes.areas import Area
+lazy from runbook.cluster.causes.diagnosis import confirmed_causes
+lazy from runbook.records import results
+lazy from runbook.run.chapter import Chapter
+lazy from runbook.views.findings import ApplyCommand, Finding, Findings
 
 
 class SectionDiagnosis:
@@ -85,9 +84,6 @@ class SectionDiagnosis:
 
     def _diagnose_silent_hosts(self) -> Findings:
         """Examine only the hosts that did not answer, and return the confirmed causes."""
-        from runbook.cluster.causes.areas import Area
-        from runbook.cluster.causes.diagnosis import confirmed_causes
-
         chapter = self.chapter
         diagnosis = confirmed_causes(chapter.site, chapter.hosts(), [Area.HOST], silence.list_silent_hosts())
         return diagnosis.findings(chapter.title)
@@ -95,8 +91,6 @@ class SectionDiagnosis:
 
 def _report_findings(findings: Findings) -> None:
     """Show and record the causes of a failure, if any were found."""
-    from runbook.records import results  # imports pandas, which some chapters do without
-
     if findings:
         display(findings)
         results.record("Causes", findings)
@@ -104,8 +98,6 @@ def _report_findings(findings: Findings) -> None:
 
 def without_failed_apply(findings: Findings, chapter: str, targets: Targets) -> Findings:
     """Return `findings` without next commands that only repeat the failed apply. Those for other hosts stay."""
-    from runbook.views.findings import ApplyCommand, Findings
-
     explanation: object = findings
     if not isinstance(explanation, Findings):  # an own chapter may explain a failure with a text or a table
         return findings

@@ -1,10 +1,7 @@
 """How a chapter has ended. That follows from its sections, never from what papermill or another runner reports."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from runbook.engine import outcomes
 from runbook.engine.modes import Mode
@@ -14,9 +11,7 @@ from runbook.records.history import ChapterHistory
 from runbook.records.section_history import SectionHistory, last_runs
 from runbook.records.summary import Summary
 from runbook.run.resuming.scope import Scope
-
-if TYPE_CHECKING:
-    from runbook.run.chapter import Chapter
+lazy from runbook.run.chapter import Chapter
 
 REMOVE_DRIFT = "review the differences, then run in mode apply: it removes all but foreign settings"
 FOLLOW_HINTS = "follow the hints of the findings"

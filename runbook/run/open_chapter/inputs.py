@@ -1,11 +1,9 @@
 """Refuse to run a cell on outdated input: on files or parameters that have changed, or on those of an ended run."""
 
-from __future__ import annotations
-
 import os
 import threading
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from runbook._util.interactive import is_batch, is_kernel
 from runbook.errors import OutdatedInput, ParameterError
@@ -15,9 +13,7 @@ from runbook.run.cells import namespace, notebook_copy, parameter_cells
 from runbook.run.kernels import stopping
 from runbook.site import Site
 from runbook.site.digest import digest_in_effect
-
-if TYPE_CHECKING:
-    from runbook.run.chapter import Chapter
+lazy from runbook.run.chapter import Chapter
 
 
 def refuse_ended_run() -> None:

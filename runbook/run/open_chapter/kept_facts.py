@@ -1,9 +1,6 @@
 """When a chapter uses the cache of facts (docs/architecture.md, "Reading each fact once")."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from IPython.display import clear_output
 
@@ -13,9 +10,8 @@ from runbook.run.launcher import Launcher
 from runbook.run.resuming.scope import Scope
 from runbook.run.shared_facts import SharedFacts
 from runbook.run.supervision import Terms
-
-if TYPE_CHECKING:
-    from runbook.run.chapter import Chapter
+lazy from runbook.run.chapter import Chapter
+lazy from runbook.run.open_chapter.read_ahead import fetch_reads
 
 
 class FactKeeping:
@@ -42,8 +38,6 @@ class FactKeeping:
         """Fetch the chapter's `expected_reads` into the cache, unless it is closed or only a range of sections runs."""
         has_range = self._scope.first or self._scope.last  # a range needs only some of them
         if cache.is_open and self._expects_reads and not has_range:
-            from runbook.run.open_chapter.read_ahead import fetch_reads  # loads the engine
-
             fetch_reads(self._chapter.hosts().selected(), self._chapter.expected_reads)
 
     def call[Result](self, method: Callable[[], Result]) -> Result:

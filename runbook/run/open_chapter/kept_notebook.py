@@ -4,14 +4,12 @@ It is a draft in the record, to which each cell appends (`records/drafts.py`). I
 papermill has run, so papermill can run it again with other parameters. A rollout keeps its engine's notebook instead.
 """
 
-from __future__ import annotations
-
 import re
 import traceback
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from IPython.core.formatters import format_display_data
 
@@ -28,9 +26,8 @@ from runbook.run.open_chapter.inputs import read_parameters
 from runbook.run.workspace import state
 from runbook.secrets import redact
 from runbook.secrets.cells import GUARD
-
-if TYPE_CHECKING:
-    from runbook.run.chapter import Chapter
+lazy from runbook.run.chapter import Chapter
+lazy from runbook.run.workspace.layout import FILES
 
 _LEFT = "# The chapter was left before its last cell."
 
@@ -166,8 +163,6 @@ def _opens_chapter(cell: RanCell) -> bool:
 
 def _name_notebook(chapter: Chapter, running: Path | None) -> str:
     """Return the name of a run's notebook: that of the `running` one if it opens the chapter, else the usual one."""
-    from runbook.run.workspace.layout import FILES  # imports jinja2, which a rollout's kernel can spare
-
     kind = type(chapter).__name__
     if running is not None and state.opens_class(running, kind):
         paths = [running]

@@ -1,10 +1,7 @@
 """Validate a notebook's parameters and load its site, before the chapter has a lock or a record."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from runbook import output
 from runbook._util.interactive import is_interactive
@@ -17,9 +14,7 @@ from runbook.site import Site
 from runbook.site.arguments import NOTEBOOK
 from runbook.site.own import sections_of
 from runbook.site.rollout_secrets import register_secrets
-
-if TYPE_CHECKING:
-    from runbook.run.chapter import Chapter
+lazy from runbook.run.chapter import Chapter
 
 OPTIONS = ("plan", "approve", "approve_all", "reason")
 """The parameters that a notebook may leave out."""

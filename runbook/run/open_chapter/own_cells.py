@@ -1,13 +1,11 @@
 """Steps, checks and gates that a cell runs outside the sections. They count for the chapter's outcome too."""
 
-from __future__ import annotations
-
 import itertools
 import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from IPython.core.getipython import get_ipython
 
@@ -22,9 +20,7 @@ from runbook.errors import DriftFound
 from runbook.records.failure_parts import failure_parts
 from runbook.records.section_history import SectionHistory, last_runs
 from runbook.run.open_chapter.sections import SectionLog, emit_end
-
-if TYPE_CHECKING:
-    from runbook.run.chapter import Chapter
+lazy from runbook.run.chapter import Chapter
 
 TITLE = "own cell"
 _COUNTED = frozenset({"step", "check", "gate", "gate_expected", "would_send", changing.EVENT})

@@ -1,13 +1,11 @@
 """An open chapter's part of a record, and its hold on the lock of the cluster."""
 
-from __future__ import annotations
-
 import os
 import secrets
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from runbook import events, output
 from runbook._util.paths import upwards
@@ -30,9 +28,8 @@ from runbook.run.open_chapter.kept_notebook import KeptNotebook
 from runbook.run.progress import Channel
 from runbook.run.recording import Recording
 from runbook.site.effects import partly_without_effect
-
-if TYPE_CHECKING:
-    from runbook.run.chapter import Chapter
+lazy from runbook.run.chapter import Chapter
+lazy from runbook.run.progress.finished import Finished
 
 UNSAFE_LAUNCHER = (
     "the program that started this kernel does not wait for a rollback: if it is stopped during a restart, the daemon "
@@ -231,7 +228,5 @@ class ChapterRecord:
         write_to_terminal("".join(f"{line}\n" for line in lines))
 
     def _show_summary(self) -> None:
-        from runbook.run.progress.finished import Finished  # imports rich and pandas
-
         lines = Finished(self.directory, record.history_of(self.directory), status=1).lines()
         write_to_terminal("".join(f"{line}\n" for line in lines))

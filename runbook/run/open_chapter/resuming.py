@@ -1,17 +1,13 @@
 """Skip the sections that are out of range or already completed, and store values for a resumed rollout."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from runbook import events
 from runbook.records import record
 from runbook.run.resuming.scope import Scope
 from runbook.run.workspace import shipped_sections
-
-if TYPE_CHECKING:
-    from runbook.run.chapter import Chapter
+lazy from runbook.run.chapter import Chapter
 
 
 class Itinerary:

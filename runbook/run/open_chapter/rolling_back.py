@@ -1,9 +1,6 @@
 """Tell the operator about *untried* files, which were written for a daemon that has not been restarted since."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from IPython.display import display
 
@@ -13,9 +10,8 @@ from runbook._util.wording import first
 from runbook.engine.modes import Mode
 from runbook.engine.results import ApplyResult
 from runbook.run.live.state import LiveState
-
-if TYPE_CHECKING:
-    from runbook.engine.hosts import Hosts
+lazy from runbook.engine.hosts import Hosts
+lazy from runbook.engine.undo.life_cycle import paths_of
 
 
 def roll_back(take_back: Callable[[], None], title: str, *, is_shown: bool) -> ApplyResult:
@@ -45,8 +41,6 @@ def roll_back(take_back: Callable[[], None], title: str, *, is_shown: bool) -> A
 
 def list_owed_restarts(hosts: Hosts) -> list[str]:
     """Return a warning for each daemon that has not loaded the files of this record. No host is asked."""
-    from runbook.engine.undo.life_cycle import paths_of  # a chapter that only uses HTTP need not load the engine
-
     if hosts.mode is not Mode.APPLY or not hosts.undo.is_loaded:
         return []
     names: dict[tuple[str, str], list[str]] = {}

@@ -5,8 +5,6 @@ A *section* is a numbered part of a chapter, usually one cell of its notebook. E
 were read from the hosts; closing it makes later steps read the hosts again.
 """
 
-from __future__ import annotations
-
 import sys
 import threading
 import time
@@ -14,7 +12,6 @@ import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING
 
 from IPython.display import display
 
@@ -28,9 +25,7 @@ from runbook.hosts.facts.cache import cache
 from runbook.hosts.ssh.silence import are_all_silent
 from runbook.records.failure_parts import failure_parts
 from runbook.records.section_history import SectionHistory, last_runs
-
-if TYPE_CHECKING:
-    from runbook.run.chapter import Chapter
+lazy from runbook.run.chapter import Chapter
 
 
 class ChapterMisused(RuntimeError):

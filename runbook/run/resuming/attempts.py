@@ -31,6 +31,7 @@ from runbook.run.notebooks import (
 )
 from runbook.run.resuming.scope import Completed, Scope
 from runbook.site import Site
+lazy from runbook.engine.hosts import Hosts
 
 _ROUTES = "ssh.config"
 
@@ -165,8 +166,6 @@ def scope_of(history: History) -> Scope:
 
 def _find_rebooted_hosts(site: Site, history: History) -> tuple[str, ...]:
     """Return the reachable ZooKeeper hosts that were booted after the rollout began."""
-    from runbook.engine.hosts import Hosts  # a first attempt need not load SSH in this process
-
     began = datetime.fromisoformat(history.started).timestamp()
     with Hosts.of(site, "zookeeper") as hosts:
         boots = hosts.examine(_read_boot_time)

@@ -3,13 +3,11 @@
 A rollout passes its scope to its Jupyter kernels in an environment variable, and `ChapterRun` reads it there.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Self
+from typing import Any, Self
 
 import msgspec
 
@@ -20,9 +18,7 @@ from runbook.engine.targets import READ_ONLY_HINT, SCOPE_VARIABLE, Limit, Target
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.run.resuming.interval import Span, parts, select
 from runbook.site import Role, Site
-
-if TYPE_CHECKING:
-    from runbook.run.notebooks import Notebook
+lazy from runbook.run.notebooks import Notebook
 
 ALSO_CHANGED: Mapping[Role, tuple[Role, ...]] = {
     "zookeeper": ("mesos_master", "mesos_slave", "marathon"),  # /etc/mesos/zk

@@ -4,20 +4,15 @@ The first signal lets the chapter of an apply stop at a safe point. A second one
 nothing is being changed. The rollout also polls for each signal: Python discards an exception inside a finalizer.
 """
 
-from __future__ import annotations
-
 import signal
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from types import FrameType
-from typing import TYPE_CHECKING
 
 from runbook._util.stdio import write_to_terminal
 from runbook.run import signals
-
-if TYPE_CHECKING:
-    from runbook.run.kernels.kernel import NotebookKernel
+lazy from runbook.run.kernels.kernel import NotebookKernel
 
 STOPPING = (
     "stopping at a safe point: a restart in progress ends first, with its rollback, and nothing more begins. "

@@ -10,11 +10,9 @@ on the command line; missing ones have the defaults of the command. The *fork se
 package once, so that the Jupyter kernel of each chapter starts quickly.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from runbook.errors import RecordError
 from runbook.records import record
@@ -22,10 +20,11 @@ from runbook.records.history import History
 from runbook.run.rollout.request import Options, Retried, RolloutRequest
 from runbook.run.rollout.server import provide_server
 from runbook.secrets import MASK
-
-if TYPE_CHECKING:  # these import papermill, which must not delay the start of the fork server
-    from runbook.run.progress.finished import Finished
-    from runbook.run.resuming.attempts import Resumption
+lazy from runbook.run.approvals.reviewed_plan import ReviewedPlan
+lazy from runbook.run.progress.finished import Finished
+lazy from runbook.run.resuming import attempts as resuming
+lazy from runbook.run.resuming.attempts import Resumption
+lazy from runbook.run.rollout import run
 
 APPROVING = ("yes", "approve", "reason")
 
@@ -39,8 +38,6 @@ def launch(request: RolloutRequest) -> Finished:
     """Run a request to its end, and return the result. Starts and stops a fork server, unless the request has one."""
     options = {name: getattr(request, name) for name in ("server", "notebooks", "operation", "chapters")}
     with provide_server(options) as server:  # it imports at the same time as this process
-        from runbook.run.rollout import run
-
         return run.run(replace(request, server=server))
 
 
@@ -61,9 +58,6 @@ def request_to_resume(
     attempt still limits the changes, unless another plan is given or changed files were accepted. Raises RecordError,
     and the errors of `Resumption.of`.
     """
-    from runbook.run.approvals.reviewed_plan import ReviewedPlan
-    from runbook.run.resuming.attempts import Resumption
-
     history = _read_history(directory)
     options = {**_inherit_options(history), **given, "mode": history.mode, "outputs": directory.parent}
     site_file = site_file or _find_site_file(history)
@@ -81,8 +75,6 @@ def retry_failed(directory: Path, site_file: Path | None, given: Options) -> Fin
     It has the mode and options of that rollout, unless `given` overrides them, and ends by naming what is still
     unfinished. Raises RecordError if no host failed.
     """
-    from runbook.run.resuming import attempts as resuming
-
     history = _read_history(directory)
     scope = resuming.failed_part(directory, history)
     options = {**_inherit_options(history), "mode": history.mode, **scope.options(), **given}

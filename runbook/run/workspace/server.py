@@ -16,6 +16,9 @@ from secrets import token_urlsafe
 from types import FrameType
 from typing import Any
 
+lazy from jupyterlab.labapp import LabApp
+lazy from traitlets.config import Config
+
 from runbook import own
 from runbook._util import sockets
 from runbook._util.paths import upwards
@@ -29,6 +32,7 @@ from runbook.run.workspace import copies, settings
 from runbook.run.workspace.state import WORKING_COPIES, StatusPanel
 from runbook.secrets import register
 from runbook.site import Site
+lazy from runbook.run.kernels.provisioner import WaitingProvisioner
 
 PORT = 8888
 """JupyterLab's default port. If it is in use, the next free port is taken."""
@@ -99,9 +103,6 @@ def _create_server(config: Mapping[str, Any], directory: Path, modules: Path) ->
     os.environ[own.VARIABLE] = str(modules)
     os.environ[record.VARIABLE] = str(directory.absolute())
 
-    from jupyterlab.labapp import LabApp
-    from traitlets.config import Config
-
     LabApp.serverapp_config = {"jpserver_extensions": dict(settings.EXTENSIONS)}
     return LabApp.initialize_server([], config=Config(config))  # type: ignore[no-untyped-call]
 
@@ -111,8 +112,6 @@ def _stop_on_signals(server: Any) -> Iterator[None]:
     """In the block, stop the server at the first signal, and kill applying kernels at a second; afterwards, ignore
     signals. The shutdown waits for each chapter in mode `apply`.
     """
-    from runbook.run.kernels.provisioner import WaitingProvisioner  # a chapter need not load jupyter_client
-
     first_at: float | None = None
     applying: list[WaitingProvisioner] = []
 

@@ -10,9 +10,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+lazy from jupyterlab_server.workspaces_handler import WorkspacesManager
+
 from runbook.run.workspace.copies import START
 from runbook.secrets import redact_data
 from runbook.site import settings
+lazy from runbook.run.kernels.kernelspecs import OwnPython
 
 DEFAULTS: Mapping[str, Mapping[str, Any]] = {
     "@jupyterlab/apputils-extension:kernels-settings": {"commsOverSubshells": "perCommTarget"},  # a gate's buttons
@@ -54,8 +57,6 @@ def own_settings() -> Path:
 
 def write_defaults(directory: Path) -> None:
     """Write the default settings and the first layout to a temporary directory, as JupyterLab reads them."""
-    from jupyterlab_server.workspaces_handler import WorkspacesManager
-
     (directory / "defaults").mkdir()
     (directory / "defaults" / "overrides.json").write_text(json.dumps(DEFAULTS), encoding="utf-8")
     (directory / "defaults" / "page_config.json").write_text(json.dumps(PAGE), encoding="utf-8")
@@ -69,8 +70,6 @@ def configuration(record: Path, directory: Path, port: int, retries: int, token:
     `record` is the directory that it serves, `directory` the temporary one of `write_defaults`. If `port` is in use,
     the next `retries` ports are tried.
     """
-    from runbook.run.kernels.kernelspecs import OwnPython  # a chapter need not load jupyter_client
-
     return {
         "ServerApp": {
             "ip": "127.0.0.1",

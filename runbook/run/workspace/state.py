@@ -18,6 +18,7 @@ from runbook.records.coverage import Coverage
 from runbook.records.history import ChapterHistory, History
 from runbook.run.cells import outline
 from runbook.views.marks import UNFINISHED, Tone, mark_of
+lazy from runbook.run.workspace.layout import FILES
 
 NOT_RUN, NOT_FINISHED = "not run", "not finished"
 WORKING_COPIES = "working-copies"
@@ -235,8 +236,6 @@ def opens_class(notebook: Path, kind: str) -> bool:
 
 def shipped_sections(kind: str, number: str) -> tuple[str, ...]:
     """Return the sections that the package's notebook of a chapter calls; none if it opens no class named `kind`."""
-    from runbook.run.workspace.layout import FILES  # imports jinja2, which a starting kernel does not need
-
     return next(map(outline.sections_of, find_notebooks(FILES / "notebooks", kind, number)), ())
 
 
