@@ -166,7 +166,7 @@ def _list_changes(
     # A record that began earlier may have been resumed within the period.
     rows = [row for row in rows if not (since and row.finished and datetime.fromisoformat(row.finished) < since)]
     rows = [row for row in rows if row.changed or may_have_changes(outputs / row.record)]
-    runs = [*wanted.runs(history) for _, history in _read_histories(outputs, rows)]
+    runs = [run for _, history in _read_histories(outputs, rows) for run in wanted.runs(history)]
     runs.sort(key=lambda run: run.changes[0].time)
     if as_json:
         print_json([run.row() for run in runs])

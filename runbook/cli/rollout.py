@@ -48,7 +48,7 @@ def validate(ctx: click.Context, sites: tuple[Path, ...], notebooks: Path | None
     record. The exit status is 2 if there is a problem.
     """
     result = validate_files(sites, notebooks or upwards("notebooks"))
-    for warning in (*site.warnings() for site in result.sites):
+    for warning in (warning for site in result.sites for warning in site.warnings()):
         echo(f"warning: {warning}")
     for problem in result.problems:
         echo(problem)

@@ -43,7 +43,7 @@ class AddressBook:
                 self._ways.setdefault(way.host.lower(), {}).setdefault(app, []).append(way)
         self._destinations = {new.host: new for app in plan.apps for new in app.reach.destinations.values()}
         self._spellings: dict[str, set[str]] = {}
-        for mention in (*self.mentions_of(app) for app in plan.apps):
+        for mention in (mention for app in plan.apps for mention in self.mentions_of(app)):
             if mention.host.isascii():
                 self._spellings.setdefault(reach.canonical(mention.host), set()).add(mention.host.lower())
 
@@ -88,7 +88,7 @@ class AddressBook:
         key = reach.canonical(host)
         keys = [BALANCER_HOST.lower(), key] if self._is_balancer(key) else [key]
         ways_by_app: dict[PlannedApp, list[Way]] = {}
-        for app, ways in (*self._ways.get(key, {}).items() for key in keys):
+        for app, ways in (entry for key in keys for entry in self._ways.get(key, {}).items()):
             for way in ways:
                 is_own_name = way.via in (Via.TASK_NAME, Via.VIRTUAL_ADDRESS)
                 if is_own_name and self._is_balancer(key):

@@ -113,7 +113,7 @@ def compare(
         return [*_list_refused_checks(items[id], workloads[id]), *_probe_app(workloads[id], sides, paths, bodies)]
 
     with warnings.catch_warnings(action="ignore", category=InsecureRequestWarning):
-        return [*pairs for pairs in run_concurrently(probe, sorted(workloads))]
+        return [pair for pairs in run_concurrently(probe, sorted(workloads)) for pair in pairs]
 
 
 def uncompared(pairs: Sequence[ProbePair]) -> list[str]:
@@ -173,7 +173,7 @@ def _resolve_slave(slave: str, site: Site | None) -> str:
 
 
 def _list_health_checks(workload: Deployable) -> list[HealthProbe]:
-    return [*container.health for container in workload.containers]
+    return [check for container in workload.containers for check in container.health]
 
 
 def _find_port_index(workload: Deployable, check: HealthProbe) -> int:

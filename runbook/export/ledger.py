@@ -133,7 +133,7 @@ class Ledger:
         """Return the worst remark on a leaf or a field above it, or an `unknown` one if it was not read or written."""
         if leaf not in self.read:
             return self._build_unknown_remark(leaf)
-        covering = [*self.remarks.get(leaf[:end], ()) for end in range(len(leaf), -1, -1)]
+        covering = [remark for end in range(len(leaf), -1, -1) for remark in self.remarks.get(leaf[:end], ())]
         if len(covering) == 1:
             return covering[0]
         if not covering:

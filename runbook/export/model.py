@@ -288,7 +288,7 @@ class Deployable:
     def slaves(self) -> list[str]:
         """The slaves on which its tasks ran, or else those to which a constraint binds them."""
         binding = [rule for rule in self.constraints if rule.operator in ("CLUSTER", "IS", "LIKE") and rule.value]
-        return self.hosts or [*rule.listed for rule in binding if rule.attribute == "hostname"]
+        return self.hosts or [name for rule in binding if rule.attribute == "hostname" for name in rule.listed]
 
     @property
     def offered_ports(self) -> list[AppPort]:
@@ -297,7 +297,7 @@ class Deployable:
 
     @property
     def ports(self) -> list[AppPort]:
-        return [*container.ports for container in self.containers]
+        return [port for container in self.containers for port in container.ports]
 
 
 def has_data(mount: MountedVolume) -> bool:

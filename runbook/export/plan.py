@@ -134,8 +134,8 @@ class ExportPlan:
         """
         workloads = [*(app.workload for app in self.apps), *self.skipped]
         hosts = {address.host for workload in workloads for port in workload.ports for address in port.virtual}
-        hosts |= {*workload.slaves for workload in workloads}
-        fronts = [*balancers.read(workload).frontends for workload in self.skipped]
+        hosts |= {host for workload in workloads for host in workload.slaves}
+        fronts = [front for workload in self.skipped for front in balancers.read(workload).frontends]
         served = {site.host for app in self.apps for site in app.reach.virtual_hosts}
         hosts |= {host for front in fronts for host, _ in front.routes} - served
         return {host.lower() for host in (*hosts, *self.content.old_hosts, *self.decisions.balancers.values())}
@@ -270,11 +270,11 @@ def _find_unmatched_text_decisions(
     place: str, decided: CommonDecisions, workloads: Sequence[Deployable]
 ) -> Iterator[Problem]:
     """Yield a problem for each entry of `plain`, `secret` and `replace` that matches nothing in these workloads."""
-    examined = {*workload.examined for workload in workloads}
+    examined = {name for workload in workloads for name in workload.examined}
     for name in sorted({*decided.plain, *decided.secret} - examined):
         hint = did_you_mean(name, sorted(examined)) or "name a variable, label, command, argument or URI"
         yield Problem(Path(FILE), 0, place, f"{name} is not a field that can contain a secret", hint)
-    for old in sorted(decided.replace.keys() - {*workload.replaced for workload in workloads}):
+    for old in sorted(decided.replace.keys() - {old for workload in workloads for old in workload.replaced}):
         message = f"{old} occurs in no command, argument, variable, label or URI"
         hint = "write the whole name, or remove it; nothing is replaced inside a secret"
         yield Problem(Path(FILE), 0, f"{place}.replace", message, hint)
@@ -293,7 +293,7 @@ def _report_renumbered_ports(app: PlannedApp) -> None:
 
 def _report_shared_files(workload: Deployable) -> None:
     """Add a remark on each mounted socket or file that a program on the slave provided. These are not moved."""
-    for mount in (*container.mounts for container in workload.containers):
+    for mount in (mount for container in workload.containers for mount in container.mounts):
         is_shared = mount.kind == "host" and mount.source.startswith(("/run/", "/var/run/", "/dev/shm/"))
         if is_shared and not has_data(mount) and not mount.source.endswith("docker.sock"):
             reason = f"the app shared {mount.source} with other programs on its slave"

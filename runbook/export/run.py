@@ -63,7 +63,7 @@ def _list_ineffective_decisions(planned: ExportPlan) -> list[str]:
     ineffective = [
         f"registries.{old}" for old in decided.registries if not any(i.startswith(f"{old}/") for i in images)
     ]
-    groups = {*front.groups for app in planned.apps for front in app.balancing.frontends}
+    groups = {group for app in planned.apps for front in app.balancing.frontends for group in front.groups}
     ineffective += [f"balancers.{group}" for group in decided.balancers if group not in {ALL_GROUPS, *groups}]
     hosts = {site.host for app in planned.apps for site in app.reach.virtual_hosts}
     if isinstance(decided.tls, dict):
@@ -118,5 +118,5 @@ def _build_decisions_template(target: Target, planned: ExportPlan, proposals: di
     images = {app.item.id: [container.image.value for container in app.workload.containers] for app in planned.apps}
     prefixes = {image.partition("/")[0] for app in planned.apps for image in app.images if "/" in image}
     registries = sorted(prefix for prefix in prefixes if "." in prefix or ":" in prefix)
-    hosts = sorted({*app.data_hosts for app in planned.apps})
+    hosts = sorted({host for app in planned.apps for host in app.data_hosts})
     return decisions.template(target, sorted(id for id in images if "" in images[id]), registries, hosts, proposals)

@@ -54,5 +54,5 @@ def value_file(app: PlannedApp, secret: SecretKey) -> str:
 
 def _needs_file(app: PlannedApp, secret: SecretKey) -> bool:
     """Return whether a secret cannot be typed at a prompt, because it is long or is mounted as a file."""
-    mounts = [*container.mounts for container in app.workload.containers]
+    mounts = [mount for container in app.workload.containers for mount in container.mounts]
     return secret.is_long or any(mount.kind == "secret" and mount.source == secret.key for mount in mounts)

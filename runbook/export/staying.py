@@ -37,7 +37,7 @@ def _list_fixed_slaves(workload: Deployable) -> list[str]:
         names_one = rule.operator in ("CLUSTER", "IS", "LIKE") and rule.value and len(rule.listed) == 1
         if rule.attribute == "hostname" and names_one:
             return rule.listed
-    mounts = [*container.mounts for container in workload.containers]
+    mounts = [mount for container in workload.containers for mount in container.mounts]
     return workload.hosts if any(mount.kind == "persistent" for mount in mounts) else []
 
 

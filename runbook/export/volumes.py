@@ -51,7 +51,7 @@ def apply(workload: Deployable, decided: AppDecisions) -> None:
 def _report_data(workload: Deployable, mount: MountedVolume) -> None:
     """Add a remark if a volume may start empty, although its path or a setting of the app suggests that it has data."""
     settings = [f"{text.at.location[-1]}={text.value}" for text in workload.texts]
-    paths = [*value.split(",") for setting in settings for value in _DATA_SETTING.findall(setting)]
+    paths = [path for setting in settings for value in _DATA_SETTING.findall(setting) for path in value.split(",")]
     is_named = any(f"{path}/".startswith(f"{mount.path}/") for path in paths)
     if not mount.read_only and (is_named or _DATA_PATH.search(mount.path) or _DATA_PATH.search(mount.source)):
         reason = f"by its path or a setting of the app, {mount.path} holds data, but the app may start without it"

@@ -73,7 +73,7 @@ class SiteResult(msgspec.Struct, frozen=True, omit_defaults=True):
             f"{_name_chapter(chapter.number)} {chapter.outcome}: {reason}" for chapter, reason in history.failures
         ]
         versions: dict[str, set[str]] = {}
-        for program, version in (*of_host.items() for of_host in history.versions.values()):
+        for program, version in (item for of_host in history.versions.values() for item in of_host.items()):
             versions.setdefault(program, set()).add(version)
         return cls(
             history.outcome.value,
@@ -109,7 +109,7 @@ def _name_chapter(number: str) -> str:
 
 def _list_causes(history: History) -> Iterator[str]:
     """Yield a line, without host names, for each step that differs, failed check, and finding of drift."""
-    for section in (*chapter.counted for chapter in history.last_runs):
+    for section in (section for chapter in history.last_runs for section in chapter.counted):
         place = f"{section.number} {section.title}".strip()
         for event in section.results:
             outcome = outcomes.of_event(event, section.mode)

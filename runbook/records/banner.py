@@ -60,7 +60,7 @@ def _list_effect(shown: ShownRecord, chapter: ChapterHistory) -> Iterator[Line]:
     """Yield what a run has changed and the operator's own commands, then its approvals and what has left no effect."""
     yield from _shorten_new_texts(changes.list_all(shown))
     hosts_by_command: dict[str, list[str]] = {}
-    for command in (*section.own_commands for section in chapter.sections):
+    for command in (command for section in chapter.sections for command in section.own_commands):
         hosts_by_command.setdefault(f"{command.command_line} ({command.verdict})", []).append(command.host)
     for text, hosts in hosts_by_command.items():
         yield Line(f"own command on {shown.hosts(hosts)}: {text}")

@@ -69,7 +69,7 @@ class Coverage:
         """Return the coverage of these runs of chapters. `options` are those of the command line, by name."""
         omitted: dict[str, list[str]] = {}
         by_outcome_text: dict[str, list[SectionHistory]] = {}
-        for section in (*last_runs(chapter.counted) for chapter in chapters):
+        for section in (section for chapter in chapters for section in last_runs(chapter.counted)):
             if section.name and section.omissions and not section.outcome.is_failure:
                 kind = section.worst if section.worst.is_omission else Outcome.PARTIAL
                 omitted.setdefault(kind.value, []).append(section.name)
@@ -135,7 +135,7 @@ def _explain_omissions(sections: Iterable[SectionHistory]) -> list[str]:
         by_reason.setdefault(reason, []).append(section.name)
     groups = list(by_reason.items())
     lines = [f"{named('section', numbers)}: {reason}" for reason, numbers in groups[:REASONS]]
-    if others := [*numbers for _, numbers in groups[REASONS:]]:
+    if others := [number for _, numbers in groups[REASONS:] for number in numbers]:
         lines.append(f"{named('section', others)}: each section shows its reason")
     return lines
 

@@ -48,6 +48,6 @@ def expected_approvals(sections: Iterable[SectionHistory]) -> list[ExpectedAppro
 
 def may_ask_again(approvals: Sequence[ExpectedApproval]) -> bool:
     """Return whether the apply may meet further gates: it changes several hosts, and ended tasks may move there."""
-    hosts = {*gate.hosts for approval in approvals for gate in approval.gates}
+    hosts = {host for approval in approvals for gate in approval.gates for host in gate.hosts}
     ends_tasks = any(app.is_share or not app.name for approval in approvals for app in approval.cost.apps)
     return ends_tasks and len(hosts) > 1

@@ -34,7 +34,7 @@ class Filtering:
     def __init__(self, history: History) -> None:
         self._history = history
         events = (event for section in history.sections for event in (*section.steps, *_list_commands(section)))
-        names = (*self._list_places(event) for event in events)
+        names = (name for event in events for name in self._list_places(event))
         self.hosts = outcomes.in_order(names, history.hosts)
         self._positions = {host: str(position) for position, host in enumerate(self.hosts)}
         self._mode = history.mode

@@ -159,11 +159,11 @@ class ChapterHistory:
         """Return a line for each reason why the chapter failed or died."""
         if not self.outcome.is_failure:
             return []
-        return [self.reason] if self.reason else [*part.failures(hosts) for part in self.counted]
+        return [self.reason] if self.reason else [line for part in self.counted for line in part.failures(hosts)]
 
     def differences(self, hosts: Sequence[str]) -> list[str]:
         """Return a line for each difference from the parameters that was found but not removed."""
-        return [*section.differences(hosts) for section in self.counted]
+        return [line for section in self.counted for line in section.differences(hosts)]
 
     def conclude(self) -> None:
         """Set the outcome of a chapter that did not report one: failed if its last section failed, else died."""
@@ -304,7 +304,7 @@ class History:
 
     @property
     def sections(self) -> list[SectionHistory]:
-        return [*chapter.sections for chapter in self.chapters]
+        return [section for chapter in self.chapters for section in chapter.sections]
 
     @property
     def current_sections(self) -> list[SectionHistory]:
@@ -376,7 +376,9 @@ class History:
     @property
     def standing(self) -> list[str]:
         """The lines in which cut-off chapters state what they changed and what to do next, and the open restarts."""
-        return [*self._get_standing_if_cut_off(chapter) for chapter in self.last_runs] + self._describe_open_restarts()
+        return [
+            line for chapter in self.last_runs for line in self._get_standing_if_cut_off(chapter)
+        ] + self._describe_open_restarts()
 
     def _get_standing_if_cut_off(self, chapter: ChapterHistory) -> Sequence[str]:
         """Return a chapter's own account of its changes if it died or the rollout was stopped; otherwise ()."""
@@ -434,7 +436,7 @@ class History:
         steps[Status.CHANGED] += sum(step.status == Status.CHANGED for part in redone for step in part.steps)
         checked = [*sections]
         if self.traits.settles_reruns:
-            checked += [*run.counted for run in self.chapters if run.superseded and run.has_changed]
+            checked += [part for run in self.chapters if run.superseded and run.has_changed for part in run.counted]
         checks = Counter(check.verdict for section in checked for check in section.checks)
         rare = {"kept": steps[Status.KEPT], "not_evaluated": checks[Verdict.NOT_EVALUATED]}
         rare["unknown"] = sum(len(section.unknown) for section in sections)
@@ -458,7 +460,7 @@ class History:
     @property
     def differences(self) -> list[str]:
         """Differences from the parameters that were found but not removed, one line each."""
-        return [*chapter.differences(self.hosts) for chapter in self.last_runs]
+        return [line for chapter in self.last_runs for line in chapter.differences(self.hosts)]
 
     @property
     def failures(self) -> list[tuple[ChapterHistory, str]]:

@@ -160,7 +160,7 @@ def _read_row(directory: Path, known: RecordRow | None) -> RecordRow:
 
 def _list_standing_changes(directory: Path, content: _ListedRecord) -> tuple[str, ...]:
     """Return the labels of a record's net effect. Its journal is read only if one change may have undone another."""
-    sections = (*chapter.sections for chapter in content.chapters)
+    sections = (section for chapter in content.chapters for section in chapter.sections)
     steps = [step for section in sections for step in section.steps if step.status == Status.CHANGED]
     labels = [step.step for step in steps]
     if len({(step.host, subject_of_label(step.step)) for step in steps}) < len(steps):
@@ -180,8 +180,8 @@ def _derive_record_json(directory: Path) -> bytes:
 
 def _build_row(name: str, content: _ListedRecord, closed: bool, seal: str) -> RecordRow:
     """Return the row for the content of a `record.json`, with its drift counted and its hosts collected."""
-    sections = [*chapter.sections for chapter in content.chapters]
-    steps = [*section.steps for section in sections]
+    sections = [section for chapter in content.chapters for section in chapter.sections]
+    steps = [step for section in sections for step in section.steps]
     verified = [
         chapter
         for chapter in content.chapters
@@ -192,7 +192,7 @@ def _build_row(name: str, content: _ListedRecord, closed: bool, seal: str) -> Re
     # A `verify` that died before its first chapter must not vanish from the chart.
     is_empty_verify = content.mode == Mode.VERIFY and not (content.chapters or content.scope.operation)
     touched = list(_list_touched(content))
-    names = [*hosts for _, hosts, _ in touched]
+    names = [name for _, hosts, _ in touched for name in hosts]
     addresses = [content.hosts[name].address for name in names if name in content.hosts]
     return RecordRow(
         record=name,

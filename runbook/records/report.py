@@ -62,7 +62,7 @@ def render(directory: Path, history: History) -> str:
         may_ask_again=may_ask_again,
         further_gates=FURTHER_GATES,
         unknown=UNKNOWN,
-        software=sorted({*versions for versions in history.versions.values()}),
+        software=sorted({name for versions in history.versions.values() for name in versions}),
         filtering=Filtering(history),
         timelines=timelines(history),
         frame_style=templates.read("frame.css"),
@@ -87,7 +87,7 @@ def _explain_placeholders(summary: Sequence[Line]) -> list[str]:
 
 def _count_verdicts(history: History) -> Counter[str]:
     """Count the checks of `History.counts` by their `verdict_text`."""
-    sections = (*chapter.counted for chapter in history.chapters)
+    sections = (section for chapter in history.chapters for section in chapter.counted)
     return Counter(check.verdict_text for section in sections for check in section.checks)
 
 

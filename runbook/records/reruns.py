@@ -44,7 +44,7 @@ def mark_superseded(runs: Sequence[Run]) -> None:
         later = [other for other in runs[position + 1 :] if other.number == run.number and other.started.get("again")]
         if not later:
             continue
-        repeated = [*other.sections for other in later]
+        repeated = [section for other in later for section in other.sections]
         run.unsettled = [section for section in _list_troubles(run) if not _is_settled(section, later)]
         is_replaced = bool(repeated) or not run.sections
         run.superseded = is_replaced and not run.unsettled

@@ -94,9 +94,10 @@ class SectionHistory:
     def executions_of(self, step: StepEvent, hosts: Collection[str]) -> list[Execution]:
         """Return the scripts and requests of the steps on these hosts that have the same result as `step`."""
         return [
-            *executions
+            execution
             for position, executions in self._of_steps.items()
             if self.steps[position].host in hosts and result_of(self.steps[position]) == result_of(step)
+            for execution in executions
         ]
 
     @property
@@ -228,7 +229,7 @@ def expected_gates(sections: Iterable[SectionHistory]) -> list[ExpectedGate]:
     """Return the gates that the plan in these sections foresees: outages first, otherwise in order, and each once."""
     gates: list[ExpectedGate] = []
     seen: set[tuple[str, str]] = set()
-    for gate in (*section.expected for section in sections):
+    for gate in (gate for section in sections for gate in section.expected):
         consequences = {
             (gate.chapter, part) for part in (gate.consequences if "consequences" in gate.stored else [gate.plan])
         }
@@ -249,7 +250,7 @@ def list_active_checks(sections: Iterable[SectionHistory]) -> list[ActiveCheckEv
     """Return each write of these sections' active checks once, in the furthest `state` that it has reached."""
     order = list(WriteState)
     furthest: dict[str, ActiveCheckEvent] = {}
-    for event in (*section.active_checks for section in sections):
+    for event in (event for section in sections for event in section.active_checks):
         earlier = furthest.get(event.text, event)
         furthest[event.text] = max(earlier, event, key=lambda write: order.index(write.state))
     return list(furthest.values())

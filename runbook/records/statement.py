@@ -186,7 +186,7 @@ def _has_step_or_check(section: Content) -> bool:
 
 
 def _list_sections(content: Content) -> Iterator[Content]:
-    return (*chapter["sections"] for chapter in content["chapters"])
+    return (section for chapter in content["chapters"] for section in chapter["sections"])
 
 
 def _build_descriptor(name: str, digest: str, **annotations: Any) -> dict[str, Any]:

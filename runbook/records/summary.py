@@ -93,7 +93,7 @@ class Summary:
 
     def remarks(self) -> list[str]:
         """Return the lines below the table: warnings, failures, `limits`, `commands`, tests, gates, `conclusion`."""
-        failures = [*run.describe_replaced_failures(()) for run in self.earlier]
+        failures = [line for run in self.earlier for line in run.describe_replaced_failures(())]
         commands = [f"⚠ {note}" for note in dict.fromkeys(self.commands)]
         tests = describe_active_checks([*self.earlier, *self.chapter.sections])
         gates = list(map(str, expected_approvals(self.chapter.counted)))

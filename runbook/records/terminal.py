@@ -127,7 +127,7 @@ def _list_script_rows(
     section: SectionHistory, selected: SelectedEvents, selection: Selection
 ) -> list[dict[str, object]]:
     """Return JSON rows for the scripts and requests of the selected steps, and for those outside any step."""
-    shown = [*section.executions_of(step, [step.host]) for step in selected.steps]
+    shown = [execution for step in selected.steps for execution in section.executions_of(step, [step.host])]
     identities = set(map(id, (*shown, *selection.other_executions(section))))
     return [execution.row() for execution in section.executions.all if id(execution) in identities]
 
@@ -160,7 +160,7 @@ def lines(history: History, selection: Selection = Selection()) -> Iterator[Text
         yield Text(f"stopped: {reason}", "bold red")
     yield from map(Text, history.standing)
     for chapter in history.chapters:
-        shown = [*_format_section(section, selection, history.hosts) for section in chapter.sections]
+        shown = [text for section in chapter.sections for text in _format_section(section, selection, history.hosts)]
         whole = not (selection.changed or selection.failed)
         if shown or whole or (selection.failed and chapter.outcome.is_failure):
             yield Text()

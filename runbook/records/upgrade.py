@@ -197,7 +197,7 @@ def _mentions(text: str, names: Collection[str]) -> bool:
 def _list_subjects(text: str) -> set[str]:
     """Return the names before the colons of a list of problems, such as `node1, node2: stopped; node3: no answer`."""
     lists = re.findall(r"(?:^|; )([\w.-]+(?:, [\w.-]+)*): ", text, re.MULTILINE)
-    return {*names.split(", ") for names in lists}
+    return {name for names in lists for name in names.split(", ")}
 
 
 # without `has_current_wording`

@@ -119,7 +119,7 @@ def _list_copies_by_part(backups: Sequence[Backup]) -> Iterator[tuple[str, list[
     Otherwise a partial backup, or one of a single part, would displace the only complete one of its month.
     """
     failed = {backup.id: refuted(backup) for backup in backups}
-    for part in sorted({*backup.manifest.parts for backup in backups}):
+    for part in sorted({part for backup in backups for part in backup.manifest.parts}):
         healths = [(backup, backup.manifest.health(part)) for backup in backups]
         yield part, [backup for backup, health in healths if health.is_whole and part not in failed[backup.id]]
         yield part, [backup for backup, health in healths if health.is_usable]

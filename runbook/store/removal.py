@@ -132,7 +132,7 @@ def _require_intact(backups: Sequence[Backup]) -> None:
 def _delete_backups(store: StoreDirectory, names: Collection[str], kept: Sequence[Backup]) -> int:
     """Delete the backups `names`, and every file that no backup in `kept` uses. Return the bytes freed."""
     blobs = store.blobs
-    used = {*backup.stored_files() for backup in kept}
+    used = {digest for backup in kept for digest in backup.stored_files()}
     with writing(store.root):
         blobs.clear_temporary()
         if not is_present(store.root / "backups"):  # no backup was ever begun

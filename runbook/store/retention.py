@@ -81,7 +81,7 @@ class _SiteHistory:
         self._ledger = ledger
         self._backups = backups
         self._refuted = {backup.id: refuted(backup) for backup in backups}
-        self.parts = sorted({*backup.manifest.parts for backup in backups})
+        self.parts = sorted({part for backup in backups for part in backup.manifest.parts})
 
     def protected(self) -> dict[str, str]:
         """Return the reason for each backup that has the newest good copy of a part, or of several parts together."""

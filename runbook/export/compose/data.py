@@ -28,7 +28,7 @@ def prepare(app: PlannedApp, decisions: Decisions, project: Json, names: set[str
         if volume.is_on_host:
             storage = {"type": "bind", "source": source, "bind": {"create_host_path": volume.may_be_empty}}
             created, destination = {**storage, "bind": {"create_host_path": True}}, "the same path on the new host"
-        for mount in (*container["volumes"] for container in containers):
+        for mount in (mount for container in containers for mount in container["volumes"]):
             if mount.get("source") == source:
                 mount.update(storage)
         if not volume.may_be_empty:

@@ -56,7 +56,7 @@ def settings(app: PlannedApp, published: set[tuple[int, str]]) -> Json:
     if app.workload.is_isolated:
         return {"network_mode": "none"}
     offered = app.workload.offered_ports
-    ports = [*_publish_port(app, port, published) for port in offered if port.is_published]
+    ports = [entry for port in offered if port.is_published for entry in _publish_port(app, port, published)]
     aliases = sorted({*app.reach.destinations, *app.reach.kept_names} - {app.name})
     return {
         "ports": list(dict.fromkeys(ports)) or None,

@@ -275,7 +275,7 @@ class ProjectBuilder:
         return {"type": "volume", "source": name}
 
     def _is_mounted_once(self, mount: MountedVolume) -> bool:
-        mounts = [*container.mounts for container in self.app.workload.containers]
+        mounts = [other for container in self.app.workload.containers for other in container.mounts]
         return sum((other.kind, other.source) == (mount.kind, mount.source) for other in mounts) == 1
 
     def _declare_volume(self, kind: str, source: str) -> str:

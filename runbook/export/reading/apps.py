@@ -48,8 +48,12 @@ def read_app(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
     network = app_ports.network(reader)
     container.ports = app_ports.read(reader, network, container)
     checks = reading.with_defaults(app["healthChecks"])
-    container.health = [*_read_health_check(reader, item, container, network.value) for item in checks]
-    container.readiness = [*_read_readiness_check(reader, at, container) for at in app["readinessChecks"].each()]
+    container.health = [
+        probe for item in checks for probe in _read_health_check(reader, item, container, network.value)
+    ]
+    container.readiness = [
+        probe for at in app["readinessChecks"].each() for probe in _read_readiness_check(reader, at, container)
+    ]
     container.mounts = _read_mounts(reader, app["container"]["volumes"])
     container.downloads = _read_downloads(reader)
     labels = reader.labels(app["labels"])
@@ -155,7 +159,7 @@ def _read_readiness_check(reader: DefinitionReader, at: Cursor, container: Execu
 
 def _read_mounts(reader: DefinitionReader, at: Cursor) -> list[MountedVolume]:
     """Return an app's mounts, with each reference to a persistent volume resolved. Refuse one to a part of it."""
-    mounts = [*_read_mount(reader, item) for item in at.each()]
+    mounts = [mount for item in at.each() for mount in _read_mount(reader, item)]
     # A Docker app reaches its persistent volume through a second entry, whose hostPath is the name of the first.
     volumes = {mount.path: mount for mount in mounts if mount.kind in ("persistent", "external")}
     for mount in mounts:
@@ -203,7 +207,7 @@ def _read_downloads(reader: DefinitionReader) -> list[FetchedFile]:
         if item.value in fetched:
             item.whole().mapped("repeats an item of fetch")
     items = [*fetch, *(item for item in uris if item.value not in fetched)]
-    return [*reader.download(item) for item in items]
+    return [download for item in items for download in reader.download(item)]
 
 
 def _read_docker_options(reader: DefinitionReader, container: Executable) -> None:

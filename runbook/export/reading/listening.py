@@ -97,7 +97,7 @@ class PortFinder:
                 result.append(replace(_fix_port_number(port, port.service), protocols=protocols))
             else:
                 result.append(replace(port, is_idle=has_further))
-        local = sorted({*task.on_loopback for task in self.tasks})
+        local = sorted({number for task in self.tasks for number in task.on_loopback})
         if local and self.host_network is None:
             reason = f"other programs on its slave could reach it at localhost:{', '.join(map(str, local))}"
             at.approximated(reason, "decide `host_network`", UNKNOWN_PORT)

@@ -37,7 +37,7 @@ def read_pod(reader: DefinitionReader, id: str, hosts: list[str]) -> Deployable:
     containers: list[Executable] = []
     for at in pod["containers"].each():
         container = _read_container(reader, at, network.value)
-        container.mounts = [*_read_mount(item, volumes) for item in at["volumeMounts"].each()]
+        container.mounts = [mount for item in at["volumeMounts"].each() for mount in _read_mount(item, volumes)]
         container.environment = {
             **reading.provided(container, id, pod["version"].text(), labels),
             "MARATHON_CONTAINER_ID": EnvVariable(container.name),
@@ -96,7 +96,7 @@ def _read_container(reader: DefinitionReader, at: Cursor, on_host_network: bool)
         always_pull=Sourced(image["forcePull"].flag(), image["forcePull"]),
         limits=reading.limits(at["resourceLimits"]),
         facts=reader.images.get(image["id"].text()),
-        downloads=[*reader.download(item) for item in at["artifacts"].each()],
+        downloads=[download for item in at["artifacts"].each() for download in reader.download(item)],
     )
     command, overrides = at["exec"]["command"], at["exec"]["overrideEntrypoint"].flag()
     at["exec"]["overrideEntrypoint"].mapped("whether the entrypoint of the image is kept")
@@ -119,7 +119,7 @@ def _settle_ports(reader: DefinitionReader, containers: list[Executable], networ
     """Set the port numbers of all containers, and then their health checks, which need those numbers."""
     container_fields, used_variables = reader.root["containers"].each(), variables_in(reader.root)
     checked = {at["healthCheck"][kind]["endpoint"].text() for at in container_fields for kind in ("http", "tcp")} - {""}
-    ports = [*container.ports for container in containers]
+    ports = [port for container in containers for port in container.ports]
     used_port_indexes = {
         index
         for index, port in enumerate(ports)

@@ -289,7 +289,7 @@ def _add_slave_attributes(site: Site, content: SourceContent) -> None:
 def _add_image_digests(site: Site, content: SourceContent) -> None:
     """Ask the site's registry for the digests of the apps' images; add each to `content`, or a note if missing."""
     prefix = f"{site.registry_address}/"
-    images = sorted({*_list_images(item.root.value) for item in content.workloads})
+    images = sorted({image for item in content.workloads for image in _list_images(item.root.value)})
     if own := [image for image in images if image.startswith(prefix) and "@" not in image]:
         with Registry.of(site) as registry:
 

@@ -20,7 +20,7 @@ def warnings(plan: ExportPlan, report: ExportReport, path: Path) -> list[str]:
     """
     problems, unused_entries, blocking_entries = [], [], []
     for place, names, items, sources in _list_accept_scopes(plan, report):
-        remarks = [*item.remarks for item in items]
+        remarks = [remark for item in items for remark in item.remarks]
         for name in names:
             matching_remarks = [remark for remark in remarks if name in (remark.field, remark.cause)]
             if any(remark.open for remark in matching_remarks):

@@ -41,7 +41,9 @@ def of(plan: ExportPlan) -> list[MoveStep]:
     needs: dict[PlannedApp, list[PlannedApp]] = {}
     clients: dict[PlannedApp, list[PlannedApp]] = {app: [] for app in apps}
     for app in apps:
-        mentioned_servers = [*mention.ways for mention in book.mentions_of(app, before_replacing=True)]
+        mentioned_servers = [
+            server for mention in book.mentions_of(app, before_replacing=True) for server in mention.ways
+        ]
         needs[app] = sorted({*app.dependencies, *mentioned_servers} - {app}, key=lambda server: server.item.id)
         for server in needs[app]:
             clients[server].append(app)

@@ -31,8 +31,10 @@ def declare(draft: Draft, role: DaemonRole) -> None:
     allowed = list(section.get(f"allowed_{field}", ()))
     usual = attrgetter(".".join((*place, f"allowed_{field}")))(SiteParameters.model_construct())
     peers = [host.known.of(role) for host in draft.hosts]
-    undeclared = {*host.known.of(role).list_undeclared(values[host.name], usual, peers) for host in hosts}
-    waiting = {*host.known.of(role).waiting for host in hosts}
+    undeclared = {
+        name for host in hosts for name in host.known.of(role).list_undeclared(values[host.name], usual, peers)
+    }
+    waiting = {name for host in hosts for name in host.known.of(role).waiting}
     allowed += sorted(undeclared - waiting - set(allowed))
     draft.findings += [_build_pending_warning(host, role) for host in hosts if host.known.of(role).waiting]
     if allowed:

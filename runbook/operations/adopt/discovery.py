@@ -424,7 +424,7 @@ def services_site(discovery: Discovery, access: Access) -> Site:
 
 def _place_entries(discovery: Discovery, role: Role, entries: Iterable[ListedDaemon]) -> Iterator[tuple[str, int]]:
     """Yield the host address and port of each entry. Store its name in `discovery`, or the entry as `unplaced`."""
-    bridges = {*host.machine.bridges for host in discovery.surveys}
+    bridges = {address for host in discovery.surveys for address in host.machine.bridges}
     for entry in entries:
         texts = (entry.address, entry.name)
         usable = [normal(text) for text in texts if not is_relative(text) and text not in bridges]

@@ -203,8 +203,8 @@ class Draft:
     def drop_ins(self, unit: str) -> list[str]:
         """Return the file names of a unit's drop-ins that no package installed, except those awaiting a restart."""
         daemons = [survey.daemon(unit) for survey in self.having().values()]
-        waiting = {*daemon.waiting_drop_ins for daemon in daemons}
-        return sorted({*daemon.drop_ins for daemon in daemons} - waiting)
+        waiting = {name for daemon in daemons for name in daemon.waiting_drop_ins}
+        return sorted({name for daemon in daemons for name in daemon.drop_ins} - waiting)
 
 
 def most_common[Value](values: Sequence[Value]) -> Value | None:

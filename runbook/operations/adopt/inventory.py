@@ -103,7 +103,7 @@ def _wrap_comment(text: str, indent: int) -> list[str]:
 
 def inventory(discovery: Discovery, draft: Draft, site: Site, workload: MarathonWorkload) -> ServiceInventory:
     """Return the services of a cluster. `site`: its parameters."""
-    rows = [*_list_host_rows(discovery, host) for host in draft.found]
+    rows = [row for host in draft.found for row in _list_host_rows(discovery, host)]
     rows += _list_rows_without_role(discovery, draft)
     rows += _list_cluster_rows(discovery, draft, site, workload)
     return ServiceInventory(tuple(rows))

@@ -104,7 +104,7 @@ def read_lists(site: Site, path: str | None, masters: Sequence[str], *, has_memb
 def _find_only_election(zookeeper: KazooClient) -> Election:
     """Return the masters' election in the first two levels of znodes. Raises ServiceError if there are several."""
     tops = _list_child_paths(zookeeper, "")
-    for paths in (tops, (*_list_child_paths(zookeeper, top) for top in tops)):
+    for paths in (tops, (path for top in tops for path in _list_child_paths(zookeeper, top))):
         used = [path for path in paths if any("/json.info_" in child for child in _list_child_paths(zookeeper, path))]
         if len(used) > 1:
             raise UnexpectedAnswer(

@@ -91,7 +91,7 @@ def _select_mysql_parameters(section: Section, without_defaults: Section) -> Sec
 def _map_slave_names(discovery: Discovery, draft: Draft, running: Sequence[App]) -> dict[str, str]:
     """Return the names of the slaves by their addresses, and by the spellings that the apps use."""
     slaves = {host.address: host.name for host in draft.hosts if "mesos_slave" in host.roles}
-    for spelling in {*hosts_of(app) for app in running}:
+    for spelling in {spelling for app in running for spelling in hosts_of(app)}:
         if (host := discovery.host(spelling)) and (name := slaves.get(discovery.address(host))):
             slaves[spelling] = name
     return slaves

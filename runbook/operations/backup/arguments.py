@@ -198,7 +198,7 @@ def _refuse_unknown_items(backups: Sequence[Backup], selection: BackupSelection)
         if argument == "images":
             known |= {re.split("[:@]", name)[0] for name in known}
         if argument == "data":
-            known = {*backup.manifest.data_apps for backup in backups}
+            known = {name for backup in backups for name in backup.manifest.data_apps}
         if unknown := [name for name in getattr(selection, argument) if name not in known]:
             hint = did_you_mean(unknown[0], known) or f"the backups hold {first(sorted(known), 10) or 'none'}"
             refuse(argument, f"no backup holds the {kinds[0]} {', '.join(unknown)}", hint)

@@ -34,7 +34,7 @@ def mounted_settings(host: HostFacts, container: DaemonContainer) -> Iterator[st
         return
     mounts, process = container.details.mounts, container.process
     words = [*(process.arguments if process else ()), *container.details.environment.values()]
-    paths_in_flags = [*re.findall(r"(?:^|=)(?:file://)?(/[^\s:,]+)$", word) for word in words]
+    paths_in_flags = [path for word in words for path in re.findall(r"(?:^|=)(?:file://)?(/[^\s:,]+)$", word)]
     paths = {*mounts.values(), *filter(None, (mounted_path(mounts, path) for path in paths_in_flags))}
     for file in host.existing(map(PathStatus, sorted(paths))):
         is_program = file.mode & 0o111 or ".so" in file.name or file.name.endswith(".jar")

@@ -34,7 +34,7 @@ def is_below(path: PurePosixPath, roots: Iterable[str]) -> bool:
 
 def list_data_directories(site: Site) -> list[str]:
     """Return the directories in which the cluster's servers keep their state."""
-    directories = [*site.values_in_use(name) for name in _WORK_DIRECTORIES]
+    directories = [directory for name in _WORK_DIRECTORIES for directory in site.values_in_use(name)]
     return [*directories, site.registry.data_dir, *filter(None, [site.mysql.volume])]
 
 

@@ -126,7 +126,7 @@ class RestoreRun:
             if not left or self._check_not_half_restored(part).holds:
                 self.undo.end_part(part.name)
             self.failed[part.name] = left
-        return [*items for items in self.failed.values()]
+        return [item for items in self.failed.values() for item in items]
 
     # before any change
 
@@ -232,7 +232,7 @@ class RestoreRun:
     def _build_gate_requests(self, plans: Plans) -> list[GateRequest]:
         """Return the plans' gate requests, each naming the backup, after any for changes beyond a reviewed plan."""
         requests = (item for part, plan in plans.items() for item in (*plan.requests, *self.undo.requests(part, plan)))
-        changes = (*_list_proposed_changes(part, plan) for part, plan in plans.items())
+        changes = (change for part, plan in plans.items() for change in _list_proposed_changes(part, plan))
         return [*self.operation.hosts().approval.beyond_plan(changes), *map(self._name_backup_in_request, requests)]
 
     def _name_backup_in_request(self, request: GateRequest) -> GateRequest:

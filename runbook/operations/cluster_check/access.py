@@ -67,7 +67,7 @@ def findings(site: Site) -> list[Finding]:
         if role == "zookeeper":  # they share their ACLs
             members = members[:1]
         instances += [(role, host) for host in members]
-    return [*of_instance for of_instance in run_concurrently(ask, instances)]
+    return [finding for of_instance in run_concurrently(ask, instances) for finding in of_instance]
 
 
 def _choose_severity(described_as_protected: object) -> Severity:

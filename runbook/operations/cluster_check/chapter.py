@@ -134,7 +134,7 @@ class ClusterCheck(Operation):
         """
         self._examined = {**self._examined, topic: result}
         left_out = [name for name in ("health", "authentication", "backups") if name not in self._examined]
-        known = [*findings.items for findings in self._examined.values()]
+        known = [finding for findings in self._examined.values() for finding in findings.items]
         counted = [finding for finding in known if finding.news is not News.ACCEPTED]
         accepted = [finding for finding in known if finding.news is News.ACCEPTED]
         Conclusion(verdict(self.site.name, self._troubles, counted, left_out, accepted), covers_changes=True).record()

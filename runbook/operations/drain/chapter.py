@@ -336,8 +336,8 @@ class DrainSlaves(SlaveOperation):
 
     def _build_conclusion(self, plans: Sequence[DrainPlan]) -> Conclusion:
         """Return the conclusion: the moved and interrupted tasks and, if hosts stay drained, how to return them."""
-        moving = [*plan.moving for plan in plans]
-        interrupted = [*plan.interrupted for plan in plans]
+        moving = [move for plan in plans for move in plan.moving]
+        interrupted = [move for plan in plans for move in plan.interrupted]
         if self.mode is Mode.PLAN:  # the gates name the apps
             verdict = f"The drain would move {plural(len(moving), 'task')}, and interrupt {len(interrupted)}."
             return Conclusion(verdict, covers_changes=not self.arguments.command)

@@ -125,7 +125,7 @@ class Investigate(Readings, Operation):
             return {task.id: self._describe_task(cluster, task, facts) for task in chosen if task.host == host}
 
         described = ChainMap(*run_concurrently(describe_host, {task.host for task in chosen}))
-        rows = [*described[task.id] for task in chosen]
+        rows = [row for task in chosen for row in described[task.id]]
         caption = f"{len(chosen)} of {plural(len(failed), 'failed or unhealthy task')}"
         if not failed:
             caption = f"no task is known to have failed; {len(chosen)} of {plural(len(tasks), 'other')}"

@@ -221,7 +221,7 @@ class RollBack(_BoardStep[_Rollback | None]):
 
     def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
         _, transitions = self.read(client) or (None, [])
-        return [*transition.require_new_image(self.site) for transition in transitions]
+        return [claim for transition in transitions for claim in transition.require_new_image(self.site)]
 
     def apply(self, client: Marathon, change: Change) -> str:
         deployment = self._return_sparing_tasks(client) or client.roll_back(self.deployment)

@@ -145,7 +145,7 @@ def _format_change(record: ShownRecord, change: SharedChange, with_diffs: bool) 
     for text in shown:
         yield Line(_append_summary(record.hosts(texts[text]), text.summary), 2)
         yield from diffs.lines(text.rows, 3, whole=record.verbose)
-    if others := [*texts[text] for text in commonest[len(shown) :]]:
+    if others := [host for text in commonest[len(shown) :] for host in texts[text]]:
         yield Line(f"⚠ {record.hosts(others)}: other diffs, which --verbose shows", 2, "yellow")
 
 

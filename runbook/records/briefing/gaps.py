@@ -33,7 +33,7 @@ def lines(record: ShownRecord) -> Iterator[Line]:
 def _list_replaced_failures(record: ShownRecord) -> Iterator[Line]:
     """Yield the failures that no longer count because a person has run the cell again. They may have left traces."""
     counted = {id(section) for _, section in record.sections}
-    by_hand = (*chapter.sections for chapter in record.history.chapters if chapter.run)
+    by_hand = (section for chapter in record.history.chapters if chapter.run for section in chapter.sections)
     for section in by_hand:
         if id(section) not in counted:
             for text in section.describe_replaced_failures(record.history.hosts):

@@ -34,7 +34,7 @@ def lines(record: ShownRecord) -> list[Line]:
     accepted = by_cause(finding for finding in compared if finding.news is News.ACCEPTED)
     if accepted and not record.verbose:
         shown.append(Line(f"accepted: {'; '.join(_name_briefly(record, group) for group in accepted)}", style="dim"))
-    if gone := [*result["gone"] for result in results]:
+    if gone := [title for result in results for title in result["gone"]]:
         shown.append(Line(f"gone: {first(gone, len(gone) if record.verbose else 5)}", style="dim"))
     if more := sum(result.get("more", 0) for result in results):
         shown.append(Line(f"and {more:,} more: see the report of the record"))

@@ -160,7 +160,9 @@ class AppDefinitions(RestorablePart):
         missing_images = {item.app.id: text for item in restores if (text := images.obstacle(item, self.coming))}
         if not self.selection.apps:  # one lost image must not keep all apps away; for named ones it is a precondition
             restores = [replace(item, obstacle=missing_images.get(item.app.id, item.obstacle)) for item in restores]
-        notes += [*self._list_app_notes(item, backup, content, moved) for item in restores if item.sends]
+        notes += [
+            note for item in restores if item.sends for note in self._list_app_notes(item, backup, content, moved)
+        ]
         if not self.selection.apps and (not_in_backup := sorted(current.keys() - saved.keys() - {self._mysql_app_id})):
             notes.append(f"not in the backup, and left as they are: {first(not_in_backup, NAMED)}")
         rows = tuple(map(_build_difference, restores))
@@ -197,7 +199,10 @@ class AppDefinitions(RestorablePart):
             own = self.site.registry_address if registry == content["registry"] else None
             docker_of(definition)["image"] = f"{own or moved.replace(registry)}/{rest}"
         inherited = (
-            *names for group, names in content["groups"].items() if _is_same_or_member(definition["id"], group)
+            name
+            for group, names in content["groups"].items()
+            if _is_same_or_member(definition["id"], group)
+            for name in names
         )
         needs = tuple(sorted({*dependencies_of(definition), *inherited}))
         return SavedApp(definition, tuple(map(moved.replace, app["hosts"])), app["ran"], needs)
@@ -383,7 +388,9 @@ def _replace_constraint_addresses(value: str, moved: MovedAddresses) -> str:
 
 def _build_gate_requests(restores: Sequence[AppRestore]) -> Iterator[GateRequest]:
     """Yield one request for each gate, with every task that may end."""
-    for gate in sorted({*item.gates for item in restores}):
+    for gate in sorted({gate for item in restores for gate in item.gates}):
         concerned = [item for item in restores if gate in item.gates]
-        table = pd.DataFrame([*item.rows for item in concerned], columns=["app", "task", "host", "change"])
+        table = pd.DataFrame(
+            [row for item in concerned for row in item.rows], columns=["app", "task", "host", "change"]
+        )
         yield GateRequest(gate, f"restore {first([item.app.id for item in concerned], NAMED)}", table)

@@ -412,7 +412,7 @@ class DataPart(RestorablePart):
         items = [directory.item for directory in saved if directory.item in warnings]
         notes: list[str] = [Note.warning(f"{item} changed while it was saved: {warnings[item]}") for item in items]
         if summary.get("lacks"):
-            lacking = {*apps for apps in saved.values()} - set(summary["apps"])
+            lacking = {app for apps in saved.values() for app in apps} - set(summary["apps"])
             notes += [Note.warning(f"the backup has only some of the directories of {app}") for app in sorted(lacking)]
         return notes
 
@@ -502,8 +502,8 @@ class DataPart(RestorablePart):
 
 def _build_hint(saved: Mapping[AppDirectory, set[str]], host: str) -> str:
     """Return a hint on how to restore everything except the data on `host`."""
-    affected = {*apps for directory, apps in saved.items() if directory.host == host}
-    others = sorted({*apps for apps in saved.values()} - affected)
+    affected = {app for directory, apps in saved.items() if directory.host == host for app in apps}
+    others = sorted({app for apps in saved.values() for app in apps} - affected)
     data = f"--data {','.join(others)}, then " if others else ""
     return (
         f"or restore the rest: {data}--without data, which lets {', '.join(sorted(affected))} start without this data"

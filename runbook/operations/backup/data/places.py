@@ -132,7 +132,7 @@ class HostPlaces:
 
     def _list_log_directories(self) -> list[str]:
         names = ("mesos.master.log_dir", "zookeeper.log_dir")
-        configured = (*self.site.values_in_use(name) for name in names)
+        configured = (path for name in names for path in self.site.values_in_use(name))
         return ["/var/log/marathon", "/var/log/mesos", "/var/log/zookeeper", self.site.syslog.log_dir, *configured]
 
     def _list_service_entries(self) -> Iterator[tuple[str, str]]:

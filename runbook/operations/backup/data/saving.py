@@ -76,7 +76,7 @@ class DataSaver:
         summary = {
             "text": self._describe(),
             "holds": sorted([*sizes, *vanished]),
-            "apps": sorted({*survey.owners[name] for name in self._usage} - damaged),
+            "apps": sorted({app for name in self._usage for app in survey.owners[name]} - damaged),
         }
         empty = [item for item, amounts in sizes.items() if not amounts["files"] + amounts["logs"]]
         optional = {

@@ -59,7 +59,9 @@ class RegistryComparison:
         self._report = progress("compare images", len(images))
         trees = {name: saved.tree(name.repository, digest) for name, digest in images.items()}
         self.files = files = directory.read(registry)
-        self.damaged = directory.damaged(files, (*_list_file_digests(tree) for tree in trees.values()))
+        self.damaged = directory.damaged(
+            files, (digest for tree in trees.values() for digest in _list_file_digests(tree))
+        )
         self.intact = {
             blob: name.repository
             for name, tree in trees.items()

@@ -18,7 +18,7 @@ class UncountedPackages:
     """Judges the packages of a store that were rebuilt without a count. `backups` may have counted ones to compare."""
 
     def __init__(self, backups: Iterable[Backup]) -> None:
-        entries = (*_list_rebuilt_packages(backup).values() for backup in backups)
+        entries = (entry for backup in backups for entry in _list_rebuilt_packages(backup).values())
         self._counted_sizes = {entry.facts["identity"]: entry.size for entry in entries if COUNT in entry.facts}
         self._verdicts: dict[str, bool | None] = {}
 

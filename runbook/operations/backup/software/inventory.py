@@ -264,7 +264,7 @@ def _add_dependencies(
     known: list[PackageBuild] = []
     while packages:
         known += packages
-        providers = _find_providers(host, (*package.requires for package in packages))
+        providers = _find_providers(host, (name for package in packages for name in package.requires))
         packages = [package for package in providers if package not in known and package not in skipped]
     return known
 
@@ -276,7 +276,7 @@ def _locate_javas(host: HostParameters, facts: HostFacts) -> list[str]:
     """
     if not _needs_java(host, facts):
         return []
-    daemons = (*own_processes(facts, role) for role in _IN_JAVA)
+    daemons = (process for role in _IN_JAVA for process in own_processes(facts, role))
     running = {process.program for process in daemons if process.program.endswith("/java")}
     return sorted(running) or [_locate_java_in_path(facts)]
 

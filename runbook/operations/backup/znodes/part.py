@@ -361,7 +361,9 @@ class MarathonZnodes(RestorablePart):
                 )
                 return CheckOutcome(False, f"{name}: {process}, which the runbook does not stop", hint=hint, final=True)
         with self._open_tree() as tree:
-            members = [*read_children(tree.zookeeper, f"{tree.root}/{name}").values() for name in ELECTIONS]
+            members = [
+                data for name in ELECTIONS for data in read_children(tree.zookeeper, f"{tree.root}/{name}").values()
+            ]
         if members:
             names = ", ".join(sorted(member.decode(errors="replace") for member in members))
             hint = "stop these instances; after a stop, wait some seconds until their ZooKeeper sessions expire"

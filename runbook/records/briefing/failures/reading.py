@@ -273,7 +273,7 @@ def _is_related(finding: Finding, failures: Sequence[Failure], hosts: set[str]) 
         shown = filter(None, (evidence(*failure.logs) for failure in failures))
         if any(line in finding.evidence for line in shown):
             return False
-    failed = hosts & {*failure.hosts for failure in failures}
+    failed = hosts & {host for failure in failures for host in failure.hosts}
     is_local = all(failure.steps or failure.logs for failure in failures)  # another check may fail because of any host
     return not (is_local and failed and finding_hosts) or bool(failed & finding_hosts)
 
