@@ -43,11 +43,12 @@ IFS=:
 for directory in ${PATH#*/opt/sweep/bin:}; do [ ! -x "$directory/$name" ] || exec "$directory/$name" "$@"; done
 exit 127
 """
-# bash reads .bashrc before the command that sshd gives it.
+# bash reads .bashrc before the command that sshd gives it. A shim of `java` would pass for another Java.
 INSTALL_SHIMS = f"""
 mkdir -p /opt/sweep/bin && cd /opt/sweep && echo > fault && : > calls
 echo {base64.b64encode(SHIM.encode()).decode()} | base64 -d > shim && cd bin || exit
 {{ ls /usr/bin; ls /usr/sbin; }} | xargs -n 500 sh -c 'tee -- "$@" < ../shim > /dev/null' sh && chmod +x -- * || exit
+rm java
 sed -i '1i PATH=/opt/sweep/bin:$PATH' /root/.bashrc
 """
 REMOVE_SHIMS = r"sed -i '\,^PATH=/opt/sweep/bin:,d' /root/.bashrc; rm -rf /opt/sweep"
