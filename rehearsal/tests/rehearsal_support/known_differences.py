@@ -75,6 +75,7 @@ LATER = (
 KNOWN = (
     *LATER,
     KnownDifference("marathon-1.1.1/body-broken-400", "body.details", "the text comes from the JSON parser"),
+    KnownDifference("mesos-0.28.0/ended-state", r"body.frameworks\[0\].pid", "the double subscribes by HTTP"),
     # Debian's registry 2.8.2 replaces 2.3.0.
     KnownDifference("registry-2.3.0/oci-put", "status|headers.*|body", "2.3.0 refuses OCI manifests"),
     KnownDifference(

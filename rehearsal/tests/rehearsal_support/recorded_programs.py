@@ -30,6 +30,14 @@ MESOS = Program(
 )
 REGISTRY = Program("registry-2.3.0", unordered=("tags",))
 
+ENDED_IN_MARATHON = Program(MARATHON.name, (*MARATHON.varying, "healthChecks[].port"), MARATHON.unordered)
+ENDED_IN_MESOS = Program(
+    MESOS.name,
+    (*MESOS.varying, "cpus_user_time_secs", "cpus_system_time_secs", "mem_rss_bytes"),
+    # The tasks end at the same time, and each writes to the same files as its executor.
+    unordered=("completed_tasks", "completed_executors", "files", "lines"),
+)
+
 LATER_MARATHON = Program(
     "marathon-1.8.222",
     (*MARATHON.varying, "processed", "declined", "processedOffersCount", "unusedOffersCount"),

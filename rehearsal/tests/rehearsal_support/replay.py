@@ -33,6 +33,8 @@ PLACEHOLDERS = {
     r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(-[SO]?\d+)?": "UUID",
     r"(127\.0\.0\.\d+|localhost)(:\d+)?": "ADDRESS",
     r"\[B@[0-9a-f]+": "JAVA_OBJECT",
+    r"^I\d{4} \d\d:\d\d:\d\d\.\d{6} +\d+": "GLOG",
+    r"(?:(?<=command at )|(?<=at pid )|(?<=\(pid: )|(?<=^--- ))\d+": "PID",
 }
 """Parts of strings that differ from run to run."""
 

@@ -79,6 +79,7 @@ def test_each_recording_is_replayed() -> None:
     files = [*PAYLOADS.parent.glob("contract/*/test_*_recorded.py"), *Path(__file__).parents[1].rglob("*_recorded.py")]
     tests: dict[str, str] = defaultdict(str)
     for file in files:
-        tests[file.name.split("_")[1]] += file.read_text(encoding="utf-8")
+        for word in file.name.split("_"):  # the name has those of the programs
+            tests[word] += file.read_text(encoding="utf-8")
     unused = [name for name in RECORDINGS if f'"{name.partition("/")[2]}"' not in tests[name.partition("-")[0]]]
     assert unused == []

@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from http.client import HTTPConnection, HTTPException
+from http.client import HTTPConnection, HTTPException, responses
 
 from ..common.http import Json
 from .apps import timestamp
@@ -96,7 +96,7 @@ def find_failure(check: Json, host: str, port: int) -> str | None:
         return f"ConnectionAttemptFailedException: Connection attempt to {host}:{port} failed"
     except (OSError, HTTPException) as error:
         return f"{type(error).__name__}: {error}"
-    return None if 200 <= status < 400 else f"{status} {reason}"
+    return None if 200 <= status < 400 else f"{status} {responses.get(status, reason)}"  # not the server's own words
 
 
 def http_status(host: str, port: int, path: str, timeout: float | None) -> tuple[int, str]:

@@ -90,12 +90,20 @@ def _wait(child: subprocess.Popen[bytes], order: dict[str, Any], wake: int) -> b
     if order["stop"]:
         subprocess.run(order["stop"], check=False, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     else:
-        os.killpg(child.pid, signal.SIGTERM)
+        _terminate(child.pid)
     last = select.poll()
     last.register(ended, select.POLLIN)
     if not last.poll(order["grace"] * 1000):
         os.killpg(child.pid, signal.SIGKILL)
     return True
+
+
+def _terminate(pid: int) -> None:
+    """Send SIGTERM to a task, and print what Mesos 0.28 prints. Its tree also has the descendants of the process."""
+    command = Path(f"/proc/{pid}/cmdline").read_text(errors="replace").replace("\0", " ")
+    print(f"Received killTask\nShutting down\nSending SIGTERM to process tree at pid {pid}", flush=True)
+    os.killpg(pid, signal.SIGTERM)
+    print(f"Sent SIGTERM to the following process trees:\n[ \n--- {pid} {command}\n]", flush=True)
 
 
 def _write_outcome(order: dict[str, Any], outcome: dict[str, Any]) -> None:

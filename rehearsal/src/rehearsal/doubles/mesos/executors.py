@@ -14,21 +14,22 @@ from dataclasses import dataclass, field
 from subprocess import TimeoutExpired
 
 from ..common.http import Json
-from ..common.releases import LATER
+from ..common.releases import LATER, MESOS
 from ..common.resources import Resources
 from .checkpoint import Run, keep_pid, live_pid, read, write
 from .daemon import Address
 from .docker import PREFIX, Docker, DockerError
 from .executor import pidfd_open
-from .fetcher import fetch
+from .fetcher import FetchError, fetch
 from .flags import Flags
-from .glog import Log
+from .glog import Log, format_line
 from .systemd import extend_lifetime
 from .tasks import Task, make_status
 
 OWN_RESOURCES = Resources.parse("cpus:0.1;mem:32")  # added by Mesos for a command executor
 INSPECT_DELAY = 0.5  # seconds between two checks whether a container runs
 SHOWN_COMMAND = 15  # characters of the command in an executor's name
+LAUNCH_FAILED = "REASON_CONTAINER_LAUNCH_FAILED"
 
 
 @dataclass
@@ -179,7 +180,8 @@ class Launcher:
                 f"Container '{executor.run.container}' for executor '{executor.task.id}' of framework "
                 f"{executor.task.framework_id} failed to start: {failure}",
             )
-            self._end(executor, "TASK_FAILED", failure.status, "REASON_CONTAINER_LAUNCH_FAILED")
+            more: Json = {} if executor.is_docker else {"container_status": {}}
+            self._end(executor, "TASK_FAILED", failure.status, LAUNCH_FAILED, more)
             return
         self._watch(executor, process)
 
@@ -206,7 +208,7 @@ class Launcher:
         }
         if containerizer == "docker" and self._docker:
             name = executor.container_name(slave_id)
-            _fetch(executor, None)  # src/slave/containerizer/docker.cpp passes no user
+            self._fetch(executor, None)  # src/slave/containerizer/docker.cpp passes no user
             self._provide_image(executor, self._docker)
             if info["container"]["docker"].get("port_mappings") and not executor.task.resources.ranges.get("ports"):
                 raise _NotLaunched("Docker container run error: Port mappings require port resources")
@@ -218,8 +220,20 @@ class Launcher:
         shell = command.get("shell", True)
         order["argv"] = ["sh", "-c", command["value"]] if shell else command.get("arguments") or [command["value"]]
         order["user"] = self._user(executor)
-        _fetch(executor, order["user"] or pwd.getpwuid(os.geteuid()).pw_name)
+        self._fetch(executor, order["user"] or pwd.getpwuid(os.geteuid()).pw_name)
         return order | {"banner": [*order["banner"], f"sh -c '{command['value']}'"]}
+
+    def _fetch(self, executor: Executor, user: str | None) -> None:
+        """Fetch the URIs of a task into its sandbox. Raises _NotLaunched."""
+        uris, run = executor.task.info.get("command", {}).get("uris", []), executor.run
+        try:
+            fetch(uris, run.sandbox, f"{self._flags['fetcher_cache_dir']}/slaves/{executor.task.slave_id}", user)
+        except FetchError as error:
+            cause = f"Failed to fetch all URIs for container '{run.container}' with exit status: 256"
+            status = f"Failed to launch container: {cause}"
+            if not executor.is_docker:  # Mesos has already forked the process of the executor
+                status += "; Executor terminated"
+            raise _NotLaunched(cause, status) from error
 
     def _environment(self, executor: Executor, slave_id: str) -> dict[str, str]:
         inherited = {k: v for k, v in os.environ.items() if not k.startswith(("MESOS_", "LIBPROCESS_"))}
@@ -278,7 +292,8 @@ class Launcher:
             inherited.append(lifeline)
         sandbox = executor.run.sandbox
         try:
-            with (sandbox / "stdout").open("ab") as out, (sandbox / "stderr").open("ab") as err:
+            with (sandbox / "stdout").open("ab") as out, (sandbox / "stderr").open("ab", buffering=0) as err:
+                err.write(_format_registration(executor.task.slave_id).encode())
                 process = subprocess.Popen(
                     [f"{self._flags['launcher_dir']}/mesos-executor"],
                     stdin=subprocess.PIPE,
@@ -324,7 +339,7 @@ class Launcher:
             return
         if "error" in outcome:
             message = f"Failed to launch container: {outcome['error']}"
-            self._end(executor, "TASK_FAILED", message, "REASON_CONTAINER_LAUNCH_FAILED")
+            self._end(executor, "TASK_FAILED", message, LAUNCH_FAILED)
             return
         state, message = _describe(outcome, in_docker=executor.is_docker)
         self._end(executor, state, message, None, self._network(self._address.ip))
@@ -368,11 +383,10 @@ class Launcher:
         timer.start()
 
 
-def _fetch(executor: Executor, user: str | None) -> None:
-    try:
-        fetch(executor.task.info.get("command", {}).get("uris", []), executor.run.sandbox, user)
-    except (OSError, subprocess.CalledProcessError) as error:
-        raise _NotLaunched(f"Failed to launch container: Failed to fetch all URIs: {error}") from error
+def _format_registration(slave_id: str) -> str:
+    """Return the lines with which an executor begins its stderr."""
+    version = format_line("INFO", "exec.cpp:143", f"Version: {MESOS}")
+    return version + format_line("INFO", "exec.cpp:217", f"Executor registered on slave {slave_id}")
 
 
 def _failed_to_start(run: Run) -> bool:

@@ -17,6 +17,11 @@ from typing import NoReturn, TextIO
 SEVERITIES = ("INFO", "WARNING", "ERROR", "FATAL")
 
 
+def format_line(severity: str, place: str, message: str) -> str:
+    """Return a line of this moment and thread, with its newline."""
+    return f"{severity[0]}{datetime.now():%m%d %H:%M:%S.%f} {threading.get_native_id():5d} {place}] {message}\n"
+
+
 class Log:
     """The log of a daemon. `place` is the file and line of Mesos' source that logs the message."""
 
@@ -60,7 +65,7 @@ class Log:
         if rank < self._threshold:
             return
         now = datetime.now()
-        line = f"{severity[0]}{now:%m%d %H:%M:%S.%f} {threading.get_native_id():5d} {place}] {message}\n"
+        line = format_line(severity, place, message)
         with self._lock:
             if severity == "FATAL" or not self._quiet:
                 sys.stderr.write(line)

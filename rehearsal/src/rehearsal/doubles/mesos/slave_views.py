@@ -3,7 +3,8 @@
 from collections.abc import Iterable
 
 from ..common.http import Json
-from .executors import Executor
+from ..common.releases import LATER
+from .executors import LAUNCH_FAILED, Executor
 
 
 def frameworks(running: Iterable[Executor], completed: Iterable[Executor]) -> Json:
@@ -34,6 +35,9 @@ def frameworks(running: Iterable[Executor], completed: Iterable[Executor]) -> Js
 def _show_executor(executor: Executor) -> Json:
     task = executor.task
     over = task.terminal and not executor.waiting
+    shown = task.to_state()
+    if not LATER and any(status.get("reason") == LAUNCH_FAILED for status in task.statuses):
+        shown["statuses"] = []  # 0.28 keeps none for a task that never reached its executor
     return {
         "id": task.id,
         "name": executor.name,
@@ -41,7 +45,7 @@ def _show_executor(executor: Executor) -> Json:
         "container": executor.run.container,
         "directory": str(executor.run.sandbox),
         "resources": executor.resources.to_state(),
-        "tasks": [] if over else [task.to_state()],
+        "tasks": [] if over else [shown],
         "queued_tasks": [],
-        "completed_tasks": [task.to_state()] if over else [],
+        "completed_tasks": [shown] if over else [],
     }

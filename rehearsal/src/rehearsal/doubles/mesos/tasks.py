@@ -55,7 +55,7 @@ class Task:
             "statuses": [_show_status(status) for status in self.statuses],
         }
         if "discovery" in self.info:
-            shown["discovery"] = self.info["discovery"]
+            shown["discovery"] = _drop_empty_lists(self.info["discovery"])
         if "labels" in self.info:
             shown["labels"] = self.info["labels"].get("labels", [])
         if "container" in self.info:
@@ -68,12 +68,17 @@ class Task:
         return identity | {"state": self.state, "statuses": self.statuses}
 
 
+def _drop_empty_lists(message: Json) -> Json:
+    """Return a message as protobuf writes it: without empty lists, also in the messages of its fields."""
+    kept = {name: value for name, value in message.items() if value != []}
+    return {name: _drop_empty_lists(value) if isinstance(value, dict) else value for name, value in kept.items()}
+
+
 def _show_container(container: Json) -> Json:
     """Return a ContainerInfo as protobuf writes it: with the defaults of its fields, without empty lists."""
-    shown = {name: value for name, value in container.items() if value != []}
+    shown = _drop_empty_lists(container)
     if "docker" in shown:
-        docker = {"network": "HOST", "privileged": False} | shown["docker"]
-        shown["docker"] = {name: value for name, value in docker.items() if value != []}
+        shown["docker"] = {"network": "HOST", "privileged": False} | shown["docker"]
     return shown
 
 
