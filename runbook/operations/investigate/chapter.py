@@ -27,6 +27,7 @@ from runbook.services.marathon.definitions import list_set_fields
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.questions import app_if_deployed
 from runbook.services.marathon.task_history import KnownTask
+from runbook.services.mesos.model import TERMINAL
 from runbook.site.arguments import OperationArguments
 from runbook.views import plots
 from runbook.views.cells import time_cell, to_cells
@@ -88,7 +89,8 @@ class Investigate(Readings, Operation):
     def show_tasks(self) -> Table:
         """Return the running tasks, and those that ended last."""
         tasks = self.tasks(self.arguments.app, self.arguments.host)
-        live, ended = tasks[tasks.ended.isna()], tasks[tasks.ended.notna()]
+        has_ended = ("TASK_" + tasks.state.astype(str).str.upper()).isin(TERMINAL)  # the time may be unknown
+        live, ended = tasks[~has_ended], tasks[has_ended]
         shown = pd.concat([live.sort_values("healthy").head(ROWS // 2), ended.head(ROWS // 2)])
         caption = f"{len(shown)} of {plural(len(tasks), 'task')}: {len(live)} live, {tasks.failed.sum()} failed"
         shown["message"] = shown.message.str.replace(r"(?s)^(.{99}).{2,}", r"\1…", regex=True)  # `show_logs` has all

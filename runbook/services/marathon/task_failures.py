@@ -151,7 +151,10 @@ FAILS = define_app_cause(
 )
 FAILURES = (*REVEALED, KILLED, NO_COMMAND, NO_EXECUTOR, LOST, FAILS)
 
-_OF_MESOS = re.compile(r"[IW]\d{4} \d\d:\d\d:\d\d|WARNING: (?:Your kernel|Logging before)|See 'docker run --help'")
+_OF_MESOS = re.compile(
+    r"[IW]\d{4} \d\d:\d\d:\d\d|WARNING: (?:Your kernel|Logging before)|See 'docker run --help'"
+    r"|Failed to synchronize with slave"
+)
 """The lines in a task's stderr that say nothing about its end."""
 
 

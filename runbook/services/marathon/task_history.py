@@ -54,8 +54,8 @@ def merge_tasks(
     `hosts`: the names of hosts by the ids, addresses and hostnames of their slaves. `statuses`: `last_statuses`.
     """
     tasks = sorted((_convert_record(record, hosts) for record in records), key=_get_end)
-    ended = {task.id: task for task in tasks if task.ended is not None}  # a resident task keeps its id
-    live = {task.id: task for task in tasks if task.ended is None}
+    ended = {task.id: task for task in tasks if not task.is_live}  # a resident task keeps its id
+    live = {task.id: task for task in tasks if task.is_live}
     secrets: dict[str, set[str]] = {}
     for app in apps:
         secrets[app["id"]] = list_secrets(app.get("env") or {})
@@ -74,9 +74,10 @@ def merge_tasks(
         name, host = failure["taskId"], hosts.get(failure["host"], failure["host"])
         if name not in ended:  # it is forgotten, or has not ended yet
             ended[name] = KnownTask(name, app["id"], host, _name_state(failure["state"]), True)
-            ended[name].ended = seconds(failure.get("timestamp"))
             tasks += [] if name in live else [ended[name]]
         ended[name].failed = True
+        # A slave of Mesos 0.28 has no status, and so no time, of a task that it could not launch.
+        ended[name].ended = ended[name].ended or seconds(failure.get("timestamp"))
         if ended[name].host == failure.get("slaveId"):
             ended[name].host = host
         _add_status(ended[name], failure, secrets[app["id"]])
@@ -87,7 +88,7 @@ def merge_tasks(
 
 
 def _get_end(task: KnownTask) -> float:
-    return task.ended or float("inf")
+    return float("inf") if task.is_live else task.ended or 0.0
 
 
 @lru_cache
