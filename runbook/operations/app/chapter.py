@@ -20,6 +20,7 @@ from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
 from runbook.run.chapter import section
 from runbook.services.marathon.apps.completeness import app_state, task_counts
+from runbook.services.marathon.apps.lasting import check_tasks_last
 from runbook.services.marathon.apps.listing import AppListing
 from runbook.services.marathon.apps.own_apps import NAMED, AppRollout
 from runbook.services.marathon.apps.steps import remove_unused_secrets
@@ -153,6 +154,8 @@ class AppOperation(Operation):
             lines.append(f"{self.site.app_origin(self._name)} agrees with that version.")
         if not result.failed:
             self._conclude(lines, edits)
+        if result.having(Status.CHANGED) and not target.get("healthChecks"):
+            check_tasks_last(self.site, [self._name])
         return result
 
     def _retire(self) -> ApplyResult:

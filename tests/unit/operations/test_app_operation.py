@@ -12,11 +12,12 @@ import tenacity
 from runbook.chapters import AppOperation
 from runbook.engine.choices import Choices
 from runbook.engine.results import ApplyResult
-from runbook.errors import GateRefused, ParameterError, StepFailed
+from runbook.errors import CheckFailed, GateRefused, ParameterError, StepFailed
 from runbook.records import journal
+from runbook.services.marathon.apps import lasting
 from tests.support.doubles.marathon import FakeMarathon, marathon_site, parameters
 from tests.support.samples.capacity import capacity_of
-from tests.support.samples.marathon_answers import in_11
+from tests.support.samples.marathon_answers import VERSION, in_11
 
 Json = dict[str, Any]
 WEB: Json = {"cmd": "serve 2", "cpus": 0.1, "mem": 16}
@@ -83,6 +84,37 @@ def test_deploy_changes_one_app_and_needs_only_its_secrets(web: OneApp) -> None:
     web.operation.close()
     with pytest.raises(ParameterError, match="NOT_SET_FOR_OTHER"):
         web.open("deploy", {"other": other}, app="other")
+
+
+def end_tasks_after_the_deployment(web: OneApp, monkeypatch: pytest.MonkeyPatch, failed_version: str) -> None:
+    """Let /web lose its task once it is watched, with a last failure of that version."""
+    failure = {"state": "TASK_FAILED", "message": "Command exited with status 127", "host": "127.0.0.1"}
+    failure |= {"taskId": "web.1", "timestamp": VERSION, "version": failed_version}
+    poll = lasting.poll
+
+    def end_and_poll(*arguments: Any, **options: Any) -> Any:
+        web.fake.apps["/web"] |= {"tasks": [], "tasksRunning": 0, "lastTaskFailure": failure}
+        return poll(*arguments, **options)
+
+    monkeypatch.setattr(lasting, "poll", end_and_poll)
+
+
+@pytest.mark.parametrize("action", ["deploy", "revert"])
+def test_a_task_that_ends_after_its_deployment_fails_the_run(
+    web: OneApp, monkeypatch: pytest.MonkeyPatch, action: str
+) -> None:
+    web.has({**WEB, "cmd": "serve 1"}, WEB)
+    end_tasks_after_the_deployment(web, monkeypatch, VERSION)
+    with pytest.raises(CheckFailed, match=r"(?s)the new tasks of /web fail after their start.*status 127"):
+        web.open(action, {"web": {**WEB, "cmd": "sevre"}}, approve_all=True).change()
+
+
+def test_a_failure_of_the_former_definition_does_not_count(web: OneApp, monkeypatch: pytest.MonkeyPatch) -> None:
+    web.has(WEB)
+    end_tasks_after_the_deployment(web, monkeypatch, "2015-01-01T00:00:00.000Z")
+    web.open("deploy", {"web": {**WEB, "cmd": "serve 3"}}, approve_all=True).change()
+    last = web.recorded("check")[-1]
+    assert (last["name"], last["holds"]) == ("the new tasks keep running", True)
 
 
 def test_a_plan_fails_if_a_declared_dependency_does_not_run(web: OneApp) -> None:

@@ -28,6 +28,7 @@ from runbook.services.marathon.apps.completeness import (
 from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.apps.deployments import DeployedApp, only_scales
 from runbook.services.marathon.apps.fit import slaves_of
+from runbook.services.marathon.apps.lasting import check_tasks_last
 from runbook.services.marathon.apps.listing import AppListing
 from runbook.services.marathon.apps.next_start import require_image_at_start
 from runbook.services.marathon.apps.replacing import record_start, with_deployments
@@ -165,12 +166,13 @@ class AppRollout:
         self._results: list[StepResult] = []
         self._writers = DataWriters.of_rollout(site, listing)
         self._errors: dict[str, RunbookError] = {}
+        self._unproven: list[str] = []  # the deployed apps that no health check has confirmed
         self._stopped: set[str] = set()  # the apps that failed or were refused, and those that depend on them
 
     def execute(self, name: str) -> ApplyResult:
         """Plan, apply or verify each app, and return the recorded results under `name`.
 
-        Verify mode also checks that the apps run.
+        Verify mode also checks that the apps run. An apply raises CheckFailed if new tasks fail after their start.
         An app that fails, or whose gate is refused, stops those that depend on it; the others continue. Afterwards
         ApplyFailed is raised, or GateRefused if only gates were refused. In apply mode, ServiceError is raised at once
         if Marathon does not answer.
@@ -183,6 +185,8 @@ class AppRollout:
             self._check_instances()
         if self._errors:
             raise self._combine_errors(result)
+        if self._unproven:
+            check_tasks_last(self._site, self._unproven)
         return result
 
     def _run_or_skip(self, step: OwnApp) -> None:
@@ -225,6 +229,8 @@ class AppRollout:
     def _run_step(self, step: OwnApp) -> ApplyResult:
         """Apply the step if the mode is apply and the app needs work; otherwise only compare with the listing."""
         if self._mode is Mode.APPLY and self._needs_work(step):
+            if not step.app.get("healthChecks"):
+                self._unproven.append(step.name)
             return step.run(self._mode, self._hosts.approval)
         step = replace(step, writers=self._writers)
         # An apply that has nothing to change or to wait for records what `verify` would.
