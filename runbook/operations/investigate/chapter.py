@@ -22,7 +22,6 @@ from runbook.operations.investigate.readings import LOG_KB, STREAMS, Readings, w
 from runbook.operations.operation import Operation
 from runbook.run.chapter import section
 from runbook.secrets import mask, mask_data
-from runbook.secrets.programs import URL_PASSWORD
 from runbook.services.marathon.definitions import list_set_fields
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.questions import app_if_deployed
@@ -213,7 +212,8 @@ def _drop_free_text(value: Any) -> Any:
         return value
     kept = {name: _drop_free_text(inner) for name, inner in value.items() if name not in _FREE_TEXT}
     if "uri" in kept:
-        origin = re.match(r"(\w+://)(?:[^/]*@)?([^/?#]*)", URL_PASSWORD.sub("://", kept["uri"]))
+        # With an `@` after its first slash, a URI's host cannot be told from a part of an unescaped password.
+        origin = re.fullmatch(r"(\w+://)(?:[^/?#]*@)?([^/?#@]*)(?:[/?#][^@]*)?", kept["uri"])
         kept["uri"] = f"{origin[1]}{origin[2]}/…" if origin else "…"
     return kept
 

@@ -304,12 +304,20 @@ def test_the_definition_has_no_free_text(cluster: IncidentCluster) -> None:
     }
 
 
-@pytest.mark.parametrize("password", ["otter/2", "otter?2/x", "ot@ter/2"])
-def test_the_definition_has_no_part_of_an_unescaped_password(cluster: IncidentCluster, password: str) -> None:
-    app = {**cluster.app, "fetch": [{"uri": f"http://ann:{password}@files:81/app.tgz"}]}
+@pytest.mark.parametrize(
+    ("uri", "shown"),
+    [
+        ("http://ann:ot@ter@files:81/app.tgz?token=1", "http://files:81/…"),
+        *((f"http://ann:{password}@files:81/app.tgz", "…") for password in ("otter/2", "otter?2/x", "ot@ter/2", "1/x")),
+        ("https://ann:otter@files/app.tgz?token=abc@tail", "…"),
+        ("hdfs://names:8020/user/ann@EXAMPLE.COM/app.tgz", "…"),
+    ],
+)
+def test_the_definition_shows_a_uri_only_by_its_certain_host(cluster: IncidentCluster, uri: str, shown: str) -> None:
+    app = {**cluster.app, "fetch": [{"uri": uri}]}
     cluster.answers["marathon"]["/v2/apps/hello"] = {"app": app}
     fields = dict(Investigate.open("site.yml", app="hello").show_definition().frame.to_numpy())
-    assert fields["fetch"] == '[{"uri": "http://files:81/…"}]'
+    assert fields["fetch"] == f'[{{"uri": "{shown}"}}]'
 
 
 def test_the_notebook_shows_an_app_that_never_had_a_task(cluster: IncidentCluster) -> None:
