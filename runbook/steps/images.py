@@ -10,7 +10,6 @@ configuration).
 import json
 import re
 import tarfile
-import zlib
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain
@@ -67,7 +66,7 @@ def archived(file: Path) -> Mapping[str, str]:
     """
     try:
         return _read_image_ids(file)
-    except (OSError, EOFError, tarfile.TarError, zlib.error, LookupError, ValueError, TypeError) as error:
+    except Exception as error:  # each decompressor has errors of its own
         reason = error.strerror if isinstance(error, OSError) and error.strerror else "not an archive of `docker save`"
         raise StepFailed(
             f"cannot determine the images in {file}: {reason}", "create it again with `runbook images save`"

@@ -134,6 +134,17 @@ def test_a_file_that_is_no_archive_is_named(tmp_path: Path, content: bytes | Non
     assert "runbook images save" in str(refusal.value)
 
 
+def test_an_archive_with_damage_in_a_layer_is_named(tmp_path: Path) -> None:
+    layer, file = tmp_path / "layer.tar", tmp_path / "centos.tar.xz"
+    layer.write_bytes(b"".join(b"%d " % number for number in range(400_000)))
+    with tarfile.open(file, "w:xz", preset=0) as archive:
+        archive.add(layer)
+    content = file.read_bytes()
+    file.write_bytes(content[:-5000] + bytes(100) + content[-4900:])
+    with pytest.raises(StepFailed, match="not an archive of `docker save`"):
+        archived(file)
+
+
 @pytest.mark.parametrize("tag", ["centos", "centos:latest", "host:5000/centos", "centos@sha256:abc", "-f:1"])
 def test_only_explicit_tags_are_accepted(tag: str) -> None:
     with pytest.raises(ValueError, match="no explicit tag"):
