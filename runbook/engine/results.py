@@ -19,8 +19,6 @@ from runbook.views.cells import to_typed
 from runbook.views.change_table import ChangeTable
 from runbook.views.lines import fitted
 
-# Importing rich takes longer than the work on a few hosts, so it is imported only to show something.
-
 BAD = frozenset({Status.FAILED, Status.UNREACHABLE})
 
 

@@ -7,7 +7,8 @@
 
 A *record* is the directory that a run leaves, and its `History` is its parsed journal. Options are given by their names
 on the command line; missing ones have the defaults of the command. The *fork server* is a process that imports this
-package once, so that the Jupyter kernel of each chapter starts quickly.
+package once, so that the Jupyter kernel of each chapter starts quickly. What imports papermill is lazy here, because
+it would delay the start of that server.
 """
 
 from dataclasses import replace
