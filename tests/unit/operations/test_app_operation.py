@@ -14,7 +14,7 @@ from runbook.engine.choices import Choices
 from runbook.engine.results import ApplyResult
 from runbook.errors import CheckFailed, GateRefused, ParameterError, StepFailed
 from runbook.records import journal
-from runbook.services.marathon.apps import lasting
+from runbook.services.marathon.apps import own_apps
 from tests.support.doubles.marathon import FakeMarathon, marathon_site, parameters
 from tests.support.samples.capacity import capacity_of
 from tests.support.samples.marathon_answers import VERSION, in_11
@@ -90,13 +90,13 @@ def end_tasks_after_the_deployment(web: OneApp, monkeypatch: pytest.MonkeyPatch,
     """Let /web lose its task once it is watched, with a last failure of that version."""
     failure = {"state": "TASK_FAILED", "message": "Command exited with status 127", "host": "127.0.0.1"}
     failure |= {"taskId": "web.1", "timestamp": VERSION, "version": failed_version}
-    poll = lasting.poll
+    poll = own_apps.poll
 
     def end_and_poll(*arguments: Any, **options: Any) -> Any:
         web.fake.apps["/web"] |= {"tasks": [], "tasksRunning": 0, "lastTaskFailure": failure}
         return poll(*arguments, **options)
 
-    monkeypatch.setattr(lasting, "poll", end_and_poll)
+    monkeypatch.setattr(own_apps, "poll", end_and_poll)
 
 
 @pytest.mark.parametrize("action", ["deploy", "revert"])

@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from runbook._util.concurrency import poll
 from runbook._util.wording import first, plural
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition, check
@@ -27,8 +28,8 @@ from runbook.services.marathon.apps.completeness import (
 )
 from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.apps.deployments import DeployedApp, only_scales
+from runbook.services.marathon.apps.diagnose import explain_app
 from runbook.services.marathon.apps.fit import slaves_of
-from runbook.services.marathon.apps.lasting import check_tasks_last
 from runbook.services.marathon.apps.listing import AppListing
 from runbook.services.marathon.apps.next_start import require_image_at_start
 from runbook.services.marathon.apps.replacing import record_start, with_deployments
@@ -38,7 +39,7 @@ from runbook.services.marathon.apps.steps import list_outdated_tasks, remove_unu
 from runbook.services.marathon.apps.validity import require_free_id
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.definitions import TASKS, App, AppDifference, app_of
-from runbook.services.marathon.model import MarathonApp
+from runbook.services.marathon.model import MarathonApp, seconds
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import apps_table
 from runbook.site import Site
@@ -47,6 +48,8 @@ from runbook.steps import api
 
 NAMED = 20
 """Maximum number of apps that a line names."""
+WATCH = 3.0
+"""Seconds for which the new tasks of an app without health checks are watched."""
 _OF_ONE_APP = (ApplyFailed, CheckFailed, GateRefused, ServiceError, StepFailed)
 """Errors after which other apps continue. A lost lock, or a journal that cannot be written, ends all."""
 
@@ -283,6 +286,36 @@ class AppRollout:
         return kind(
             "\n".join(lines), "then repeat this command; apps that are up to date are left alone", result=result
         )
+
+
+def check_tasks_last(site: Site, names: Sequence[str]) -> None:
+    """Watch the apps with these ids, which have just been deployed, and record the check. Raises CheckFailed.
+
+    Mesos 0.28 reports a task as running once its process has started, even if the command then ends at once. For an app
+    without health checks, Marathon 1.1.1 ends the deployment at that report.
+    """
+
+    def probe() -> CheckOutcome:
+        with Marathon.of(site) as marathon:
+            dying = poll(lambda: _list_dying(marathon, names), seconds=WATCH)
+            if not dying:
+                return CheckOutcome(True, f"no app has lost a task to a failure within {WATCH:.0f} s")
+            causes = "\n".join(str(explain_app(marathon, name)) for name in dying)
+        text = f"the new tasks of {', '.join(dying)} fail after their start\n{causes}"
+        return CheckOutcome(False, text, hint="correct or revert the app: Marathon keeps restarting it", final=True)
+
+    check("the new tasks keep running", probe)
+
+
+def _list_dying(marathon: Marathon, names: Sequence[str]) -> list[str]:
+    """Return those of the apps that lack an instance, and whose present definition has a failed task."""
+    apps = (MarathonApp.of(app) for app in marathon.apps_with_tasks() if app["id"] in names)
+    return [app.id for app in apps if not is_complete(app) and _has_failed_as_defined(app)]
+
+
+def _has_failed_as_defined(app: MarathonApp) -> bool:
+    failed_version = seconds((app.raw.get("lastTaskFailure") or {}).get("version"))
+    return failed_version is not None and failed_version >= (seconds(app.changed_at or app.version) or 0.0)
 
 
 def undeclared(site: Site, apps: Iterable[str]) -> list[str]:
