@@ -48,7 +48,8 @@ def test_a_standby_takes_over_tasks_and_deployments(marathons: Marathons, number
     eventually(lambda: standby.address in standby.ask("GET", "/v2/leader").text, "the standby leads")
     assert marathons.leader() is standby
     assert standby.get("/v2/info")["frameworkId"] == framework
-    assert standby.tasks("/stays") == before
+    # Marathon 1.1.1 lists tasks in no fixed order.
+    assert {task["id"]: task for task in standby.tasks("/stays")} == {task["id"]: task for task in before}
     eventually(lambda: standby.get("/v2/deployments") == [deployment], "the deployment continues")
     standby.ask("PUT", "/v2/apps/waits", SLEEP, force="true")
     standby.settle()

@@ -24,8 +24,8 @@ def test_unique_hosts_get_one_task_each(marathon: Instance, contract: Contract) 
         return counts[0] if counts and (counts[0] < 48 or contract.slaves < 3) else 0
 
     missing = eventually(waiting, "every other host gets one")
-    tasks = marathon.tasks(name)
-    assert len({task["host"] for task in tasks}) == len(tasks) == 50 - missing
+    tasks = marathon.running(name, 50 - missing)  # a task leaves the queue before its app lists it
+    assert len({task["host"] for task in tasks}) == len(tasks)
 
 
 def test_cluster_and_like_choose_hosts(marathon: Instance) -> None:

@@ -3,7 +3,7 @@
 import collections
 import collections.abc
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from typing import Any
 
 import pytest
@@ -30,6 +30,22 @@ def client(contract: Contract, marathon: Instance, monkeypatch: pytest.MonkeyPat
 
 def settle(client: MarathonClient) -> None:
     eventually(lambda: client.list_deployments() == [], "all deployments end")
+
+
+def await_tasks(client: MarathonClient, name: str, count: int, replaced: Set[str] = frozenset()) -> set[str]:
+    """Wait for `count` running tasks, none of them in `replaced`, and the end of their deployment. Return their ids.
+
+    Marathon 1.1.1 answers a change before it lists the deployment, so an empty list alone proves nothing.
+    """
+
+    def find() -> set[str] | None:
+        tasks = client.list_tasks(name)
+        ids = {task.id for task in tasks}
+        return ids if len(ids) == count and all(task.started_at for task in tasks) and not ids & replaced else None
+
+    ids = eventually(find, f"{count} tasks of {name} run")
+    settle(client)
+    return ids
 
 
 def test_an_app_from_its_creation_to_its_deletion(client: MarathonClient) -> None:
@@ -75,25 +91,21 @@ def test_an_app_from_its_creation_to_its_deletion(client: MarathonClient) -> Non
 def test_scaling_updating_restarting_and_going_back(client: MarathonClient) -> None:
     name = fresh("scaled")
     client.create_app(name, MarathonApp(cmd="exec sleep 1000", cpus=0.01, mem=16))
-    settle(client)
-    (first,) = client.list_tasks(name)
+    first = await_tasks(client, name, 1)
     client.scale_app(name, delta=2)
-    settle(client)
-    assert first.id in {task.id for task in client.list_tasks(name)}
+    assert first < await_tasks(client, name, 3)
     assert client.get_app(name).tasks_running == 3
     client.scale_app(name, instances=1)
-    settle(client)
+    tasks = await_tasks(client, name, 1)
     version = client.get_app(name).version
     client.update_app(name, MarathonApp(env={"A": "1"}))
-    settle(client)
+    tasks = await_tasks(client, name, 1, replaced=tasks)
     assert client.get_app(name).env == {"A": "1"}
     client.rollback_app(name, version)
-    settle(client)
+    tasks = await_tasks(client, name, 1, replaced=tasks)
     assert client.get_app(name).env == {}
-    before = {task.id for task in client.list_tasks(name)}
     client.restart_app(name)
-    settle(client)
-    assert not before & {task.id for task in client.list_tasks(name)}
+    await_tasks(client, name, 1, replaced=tasks)
 
 
 def test_a_docker_app_keeps_its_ports_and_volumes(client: MarathonClient) -> None:
