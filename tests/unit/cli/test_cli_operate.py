@@ -178,7 +178,8 @@ def test_operation_prints_each_result_once_and_harmless() -> None:
         "≠ duster: is missing",
         "drift: 0 changed, 0 ok, 0 failed, 1 would change, 0 skipped, 0 checks",
     ]
-    assert [result.output.count(text) for text in ("dusty shelf", "duster", "Shelves")] == [1, 1, 1]
+    results = "\n".join(line for line in result.output.splitlines() if not line.endswith(" ..."))  # no slow section
+    assert [results.count(text) for text in ("dusty shelf", "duster", "Shelves")] == [1, 1, 1]
     assert "hunter22" not in Path(lines[-1], "journal.jsonl").read_text()
     assert "is a record of `runbook operate survey`" in run("operate collect --resume last", 2).stderr
 
