@@ -8,11 +8,17 @@ from dataclasses import dataclass
 
 from runbook.hosts.ssh.shell import quote
 
-# A JVM keeps the jars of its class path open.
+# A JVM keeps the jars of its class path open. grep and find also fail for a process that has just ended, so only their
+# output shows that they work.
 _JARS = r"""
-for command in $(grep -ls 'org[.]apache[.]zookeeper[.]server[.]' /proc/[0-9]*/cmdline); do
-  find "${command%/*}/fd" -lname '*.jar' -printf '%l\n' 2>/dev/null || true
-done
+counts=$(grep -cs 'org[.]apache[.]zookeeper[.]server[.]' /proc/[0-9]*/cmdline) || true
+[ -n "$counts" ] || { echo 'grep could not search the processes' >&2; exit 1; }
+descriptors=$(for count in $counts; do [ "${count##*:}" = 0 ] || echo "${count%/*}/fd"; done)
+if [ -n "$descriptors" ]; then
+  jars=$(find $descriptors -lname '*.jar' -printf '%l\n' 2>/dev/null) || true
+  [ -n "$jars" ] || { echo 'find listed no jar of the running ZooKeeper' >&2; exit 1; }
+  printf '%s\n' "$jars"
+fi
 printf '%s\n' /usr/share/java/zookeeper*.jar
 """
 

@@ -423,6 +423,23 @@ def test_the_installed_files_of_a_debian_package_and_of_java_are_saved(fleet: Fl
             assert [(Path(member.name).name, member.size) for member in tar] == [(name, 7) for name in names]
 
 
+@pytest.mark.parametrize("status", [0, 1])
+@pytest.mark.parametrize(
+    ("silent", "error"), [("grep", "grep could not search"), ("find", "find listed no jar of the running ZooKeeper")]
+)
+def test_a_silent_program_does_not_pass_for_a_zookeeper_without_open_jars(
+    fleet: Fleet, tmp_path: Path, silent: str, status: int, error: str
+) -> None:
+    fleet["node1"].program("grep", "echo /proc/1/cmdline:0; echo /proc/7/cmdline:1")
+    fleet["node1"].program(silent, f"exit {status}")
+    with (
+        fleet.hosts() as hosts,
+        Store.create(tmp_path / "backups").writer("site", Recipients()) as writer,
+        pytest.raises(RunbookError, match=error),
+    ):
+        save_installed(Harvest(writer), hosts, "node1", InstalledFiles.of_zookeeper())
+
+
 def test_software_whose_files_are_unknown_is_lacking_until_it_is_excluded(hosts: Hosts) -> None:
     model = ModelHost(given={ProgramPath: "/usr/bin/java", Providers: providers({"bash": ()}, {"/bin/sh": "bash"})})
     software = HostSoftware.read(hosts.site, with_roles(hosts, "marathon"), model.facts())
