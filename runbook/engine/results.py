@@ -1,5 +1,7 @@
 """The results of a call: one for each step on each host. `result_table.py` arranges them for people."""
 
+from __future__ import annotations  # public attributes without a value stay listed in the `__dict__` of their class
+
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
