@@ -212,7 +212,7 @@ def _drop_free_text(value: Any) -> Any:
         return value
     kept = {name: _drop_free_text(inner) for name, inner in value.items() if name not in _FREE_TEXT}
     if "uri" in kept:
-        # With an `@` after its first slash, a URI's host cannot be told from a part of an unescaped password.
+        # With an `@` after the first slash, what looks like the host may be a part of an unescaped password.
         origin = re.fullmatch(r"(\w+://)(?:[^/?#]*@)?([^/?#@]*)(?:[/?#][^@]*)?", kept["uri"])
         kept["uri"] = f"{origin[1]}{origin[2]}/…" if origin else "…"
     return kept

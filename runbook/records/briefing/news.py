@@ -134,7 +134,7 @@ def _offer_entries(record: ShownRecord, compared: Sequence[ComparedFinding], mar
         margin = "  "
     else:
         yield Line(f"To accept a warning, add its line to accepted_warnings in {record.site_argument}:", style="dim")
-    # Another reason than an earlier entry's, so it accepts anew.
+    # A reason that differs from an earlier entry's is a new acceptance.
     reason = _quote_for_yaml(f"see {record.directory.name}")
     for finding_id, names in subjects.items():
         words = [_quote_for_yaml(name) for name in dict.fromkeys(names)]
