@@ -10,7 +10,7 @@ import pandas as pd
 from runbook._util.wording import first, plural
 from runbook.cluster.cluster import Cluster
 from runbook.engine.choices import record_choice
-from runbook.engine.modes import Status
+from runbook.engine.modes import Mode, Status
 from runbook.engine.results import ApplyResult
 from runbook.errors import StepFailed
 from runbook.operations.app.steps import RetiredApp, RevertedApp, describe_data_left, describe_moved_tag
@@ -20,8 +20,9 @@ from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
 from runbook.run.chapter import section
 from runbook.services.marathon.apps.completeness import app_state, task_counts
+from runbook.services.marathon.apps.lasting import check_tasks_last
 from runbook.services.marathon.apps.listing import AppListing
-from runbook.services.marathon.apps.own_apps import NAMED, AppRollout, check_tasks_last
+from runbook.services.marathon.apps.own_apps import NAMED, AppRollout
 from runbook.services.marathon.apps.steps import remove_unused_secrets
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.normal_form import app_id
@@ -153,8 +154,8 @@ class AppOperation(Operation):
             lines.append(f"{self.site.app_origin(self._name)} agrees with that version.")
         if not result.failed:
             self._conclude(lines, edits)
-        if result.having(Status.CHANGED) and not target.get("healthChecks"):
-            check_tasks_last(self.site, [self._name])
+        if self.mode is Mode.APPLY and result.having(Status.CHANGED, Status.OK):
+            check_tasks_last(self.site, [target])
         return result
 
     def _retire(self) -> ApplyResult:

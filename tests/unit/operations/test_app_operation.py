@@ -14,7 +14,7 @@ from runbook.engine.choices import Choices
 from runbook.engine.results import ApplyResult
 from runbook.errors import CheckFailed, GateRefused, ParameterError, StepFailed
 from runbook.records import journal
-from runbook.services.marathon.apps import own_apps
+from runbook.services.marathon.apps import lasting
 from tests.support.doubles.marathon import FakeMarathon, marathon_site, parameters
 from tests.support.samples.capacity import capacity_of
 from tests.support.samples.marathon_answers import VERSION, in_11
@@ -90,13 +90,13 @@ def end_tasks_after_the_deployment(web: OneApp, monkeypatch: pytest.MonkeyPatch,
     """Let /web lose its task once it is watched, with a last failure of that version."""
     failure = {"state": "TASK_FAILED", "message": "Command exited with status 127", "host": "127.0.0.1"}
     failure |= {"taskId": "web.1", "timestamp": VERSION, "version": failed_version}
-    poll = own_apps.poll
+    poll = lasting.poll
 
     def end_and_poll(*arguments: Any, **options: Any) -> Any:
         web.fake.apps["/web"] |= {"tasks": [], "tasksRunning": 0, "lastTaskFailure": failure}
         return poll(*arguments, **options)
 
-    monkeypatch.setattr(own_apps, "poll", end_and_poll)
+    monkeypatch.setattr(lasting, "poll", end_and_poll)
 
 
 @pytest.mark.parametrize("action", ["deploy", "revert"])
@@ -107,6 +107,17 @@ def test_a_task_that_ends_after_its_deployment_fails_the_run(
     end_tasks_after_the_deployment(web, monkeypatch, VERSION)
     with pytest.raises(CheckFailed, match=r"(?s)the new tasks of /web fail after their start.*status 127"):
         web.open(action, {"web": {**WEB, "cmd": "sevre"}}, approve_all=True).change()
+
+
+@pytest.mark.parametrize("action", ["deploy", "revert"])
+def test_a_rerun_between_two_failures_fails_too(web: OneApp, monkeypatch: pytest.MonkeyPatch, action: str) -> None:
+    web.has(WEB)
+    web.fake.apps["/web"]["lastTaskFailure"] = {"state": "TASK_FAILED", "version": VERSION}
+    end_tasks_after_the_deployment(web, monkeypatch, VERSION)
+    version = {"version": "2016-05-01T00:00:00.000Z"} if action == "revert" else {}
+    with pytest.raises(CheckFailed, match="the new tasks of /web fail after their start"):
+        web.open(action, {"web": WEB}, **version).change()
+    assert [step["status"] for step in web.recorded("step")] == ["ok"]
 
 
 def test_a_failure_of_the_former_definition_does_not_count(web: OneApp, monkeypatch: pytest.MonkeyPatch) -> None:

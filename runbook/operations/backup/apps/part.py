@@ -44,6 +44,7 @@ from runbook.secrets import mask
 from runbook.services.common.host_data import host_data, is_host_access, read_paths
 from runbook.services.marathon.apps.completeness import is_complete, with_known_health
 from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp
+from runbook.services.marathon.apps.lasting import explain_dying, select_unchecked
 from runbook.services.marathon.apps.own_apps import NAMED, dependency_runs
 from runbook.services.marathon.apps.shared_data import DataWriters
 from runbook.services.marathon.apps.steps import require_secret_files
@@ -277,6 +278,9 @@ class AppDefinitions(RestorablePart):
                     raise
                 except (ApplyFailed, CheckFailed, SecretError, ServiceError, StepFailed) as error:
                     failures[item.app.id] = mask(f"{error.message}; {error.hint or 'restore again'}")
+            started = select_unchecked(item.app.definition for item in feasible if item.app.ran) - failures.keys()
+            for name, causes in explain_dying(marathon, started).items():
+                failures[name] = mask(f"its definition is restored, but its tasks fail after their start\n{causes}")
         return {f"app {name}": reason for name, reason in failures.items()}
 
     def _restore_app(

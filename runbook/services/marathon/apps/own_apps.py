@@ -9,7 +9,6 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from runbook._util.concurrency import poll
 from runbook._util.wording import first, plural
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition, check
@@ -28,8 +27,8 @@ from runbook.services.marathon.apps.completeness import (
 )
 from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.apps.deployments import DeployedApp, only_scales
-from runbook.services.marathon.apps.diagnose import explain_app
 from runbook.services.marathon.apps.fit import slaves_of
+from runbook.services.marathon.apps.lasting import check_tasks_last, has_failed_as_defined
 from runbook.services.marathon.apps.listing import AppListing
 from runbook.services.marathon.apps.next_start import require_image_at_start
 from runbook.services.marathon.apps.replacing import record_start, with_deployments
@@ -39,7 +38,7 @@ from runbook.services.marathon.apps.steps import list_outdated_tasks, remove_unu
 from runbook.services.marathon.apps.validity import require_free_id
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.definitions import TASKS, App, AppDifference, app_of
-from runbook.services.marathon.model import MarathonApp, seconds
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import apps_table
 from runbook.site import Site
@@ -48,8 +47,6 @@ from runbook.steps import api
 
 NAMED = 20
 """Maximum number of apps that a line names."""
-WATCH = 3.0
-"""Seconds for which the new tasks of an app without health checks are watched."""
 _OF_ONE_APP = (ApplyFailed, CheckFailed, GateRefused, ServiceError, StepFailed)
 """Errors after which other apps continue. A lost lock, or a journal that cannot be written, ends all."""
 
@@ -169,7 +166,7 @@ class AppRollout:
         self._results: list[StepResult] = []
         self._writers = DataWriters.of_rollout(site, listing)
         self._errors: dict[str, RunbookError] = {}
-        self._unproven: list[str] = []  # the deployed apps that no health check has confirmed
+        self._unproven: list[App] = []  # the apps that were deployed, or that may run only between two failures
         self._stopped: set[str] = set()  # the apps that failed or were refused, and those that depend on them
 
     def execute(self, name: str) -> ApplyResult:
@@ -188,8 +185,7 @@ class AppRollout:
             self._check_instances()
         if self._errors:
             raise self._combine_errors(result)
-        if self._unproven:
-            check_tasks_last(self._site, self._unproven)
+        check_tasks_last(self._site, self._unproven)
         return result
 
     def _run_or_skip(self, step: OwnApp) -> None:
@@ -223,26 +219,26 @@ class AppRollout:
             current = self._listing.by_id().get(step.name)
         if current and list_secret_files(step.app):
             step = replace(step, outdated=list_outdated_tasks(self._hosts, current, written))
-        result = self._run_step(step)
+        result = self._run_step(step, has_failed=current is not None and has_failed_as_defined(current))
         self._results += result
         has_files = list_secret_files(step.app) or (current and list_secret_files(current))
         if has_files and not (result.failed or result.having(Status.SKIPPED)):
             self._results += remove_unused_secrets(self._hosts, step.name, step.app)
 
-    def _run_step(self, step: OwnApp) -> ApplyResult:
+    def _run_step(self, step: OwnApp, *, has_failed: bool) -> ApplyResult:
         """Apply the step if the mode is apply and the app needs work; otherwise only compare with the listing."""
-        if self._mode is Mode.APPLY and self._needs_work(step):
-            if not step.app.get("healthChecks"):
-                self._unproven.append(step.name)
-            return step.run(self._mode, self._hosts.approval)
+        if self._mode is Mode.APPLY and not Scope.of_environment().hosts:  # which skips the step
+            needs_work = self._needs_work(step)
+            if needs_work or has_failed:
+                self._unproven.append(step.app)
+            if needs_work:
+                return step.run(self._mode, self._hosts.approval)
         step = replace(step, writers=self._writers)
         # An apply that has nothing to change or to wait for records what `verify` would.
         return api.run(step, self._listing, Mode.PLAN if self._mode is Mode.PLAN else Mode.VERIFY, self._hosts.approval)
 
     def _needs_work(self, step: OwnApp) -> bool:
-        """Return whether the app is missing, differs, is not rolled out, or cannot be read; False under `--hosts`."""
-        if Scope.of_environment().hosts:
-            return False  # the step is skipped
+        """Return whether the app is missing, differs, is not rolled out, or cannot be read."""
         try:
             current, differences = self._listing.compare(step.app)
         except ServiceError:
@@ -286,36 +282,6 @@ class AppRollout:
         return kind(
             "\n".join(lines), "then repeat this command; apps that are up to date are left alone", result=result
         )
-
-
-def check_tasks_last(site: Site, names: Sequence[str]) -> None:
-    """Watch the apps with these ids, which have just been deployed, and record the check. Raises CheckFailed.
-
-    Mesos 0.28 reports a task as running once its process has started, even if the command then ends at once. For an app
-    without health checks, Marathon 1.1.1 ends the deployment at that report.
-    """
-
-    def probe() -> CheckOutcome:
-        with Marathon.of(site) as marathon:
-            dying = poll(lambda: _list_dying(marathon, names), seconds=WATCH)
-            if not dying:
-                return CheckOutcome(True, f"no app has lost a task to a failure within {WATCH:.0f} s")
-            causes = "\n".join(str(explain_app(marathon, name)) for name in dying)
-        text = f"the new tasks of {', '.join(dying)} fail after their start\n{causes}"
-        return CheckOutcome(False, text, hint="correct or revert the app: Marathon keeps restarting it", final=True)
-
-    check("the new tasks keep running", probe)
-
-
-def _list_dying(marathon: Marathon, names: Sequence[str]) -> list[str]:
-    """Return those of the apps that lack an instance, and whose present definition has a failed task."""
-    apps = (MarathonApp.of(app) for app in marathon.apps_with_tasks() if app["id"] in names)
-    return [app.id for app in apps if not is_complete(app) and _has_failed_as_defined(app)]
-
-
-def _has_failed_as_defined(app: MarathonApp) -> bool:
-    failed_version = seconds((app.raw.get("lastTaskFailure") or {}).get("version"))
-    return failed_version is not None and failed_version >= (seconds(app.changed_at or app.version) or 0.0)
 
 
 def undeclared(site: Site, apps: Iterable[str]) -> list[str]:

@@ -16,6 +16,7 @@ from runbook.operations.backup.apps.part import AppDefinitions
 from runbook.operations.backup.mesos import MesosSettings
 from runbook.operations.backup.part import Part
 from runbook.operations.backup.selection import BackupSelection
+from runbook.services.marathon.apps import lasting
 from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.client import Marathon
 from runbook.services.registry.client import Registry
@@ -92,6 +93,29 @@ def test_apps_return_in_the_order_of_their_dependencies(apps: Apps, monkeypatch:
     assert apps.part().plan(backup).requests == ()
     apps.restore(backup)
     assert list(apps.fake.apps) == ["/z", "/shop/db", "/shop/api", "/a"]
+
+
+def test_a_restored_app_whose_task_then_fails_is_reported(apps: Apps, monkeypatch: pytest.MonkeyPatch) -> None:
+    apps.put("/good")
+    apps.put("/web")
+    backup = apps.save()
+    apps.fake.apps.clear()
+    poll = lasting.poll
+
+    def end_and_poll(*arguments: Any, **options: Any) -> Any:
+        app = apps.fake.apps["/web"]
+        failure = {"state": "TASK_FAILED", "message": "status 127", "host": "127.0.0.1", "taskId": "web.1"}
+        app |= {"tasks": [], "tasksRunning": 0}
+        app["lastTaskFailure"] = failure | {"timestamp": app["version"], "version": app["version"]}
+        return poll(*arguments, **options)
+
+    monkeypatch.setattr(lasting, "poll", end_and_poll)
+    ((item, reason),) = apps.part().restore(backup, apps.part().plan(backup)).items()
+    assert (item, reason.partition("\n")[0]) == (
+        "app /web",
+        "its definition is restored, but its tasks fail after their start",
+    )
+    assert "status 127" in reason
 
 
 @pytest.mark.parametrize(("deployed", "holds"), [("/web", False), ("/same", True)])
