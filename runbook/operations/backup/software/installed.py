@@ -37,8 +37,12 @@ class InstalledFiles:
 
     @classmethod
     def of_java(cls, home: str) -> InstalledFiles:
-        """Return the files of the Java in a directory. Its links lead to settings, and some may dangle or loop."""
-        return cls("Java", home.strip("/"), f"find -L {quote(home)} -type f 2>/dev/null || true")
+        """Return the files of the Java in a directory. Its links lead to settings, and some may dangle or loop.
+
+        So only the walk without them can report an error of the disk.
+        """
+        listing = f"find -H {quote(home)} -type f || exit; find -L {quote(home)} -type f 2>/dev/null || true"
+        return cls("Java", home.strip("/"), listing)
 
     @classmethod
     def of_zookeeper(cls) -> InstalledFiles:

@@ -415,8 +415,14 @@ def test_the_installed_files_of_a_debian_package_and_of_java_are_saved(fleet: Fl
     with fleet.hosts() as hosts, Store.create(tmp_path / "backups").writer("site", Recipients()) as writer:
         for files in expected:
             save_installed(Harvest(writer), hosts, "node1", files)
-        with pytest.raises(RunbookError, match="none of its files"):
+        with pytest.raises(RunbookError, match="No such file"):
             save_installed(Harvest(writer), hosts, "node1", InstalledFiles.of_java(f"{home}/gone"))
+        fleet["node1"].program("find", f'echo "{home}/bin/java"; echo Input/output error >&2; exit 1')
+        with pytest.raises(RunbookError, match="Input/output error"):
+            save_installed(Harvest(writer), hosts, "node1", InstalledFiles.of_java(f"{home}/bin"))
+        fleet["node1"].program("dpkg-query", "echo /gone")
+        with pytest.raises(RunbookError, match="none of its files"):
+            save_installed(Harvest(writer), hosts, "node1", InstalledFiles.of_package("marathon", "1.1"))
         backup = writer.finish()
     for files, names in expected.items():
         with tarfile.open(fileobj=io.BytesIO(backup.read(entry_name(files.file)))) as tar:
