@@ -7,6 +7,7 @@ without health checks, Marathon 1.1.1 ends the deployment at that report, so the
 from collections.abc import Collection, Iterable
 
 from runbook._util.concurrency import poll
+from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome, check
 from runbook.services.marathon.apps.completeness import is_complete
 from runbook.services.marathon.apps.diagnose import explain_app
@@ -14,6 +15,7 @@ from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.model import MarathonApp, seconds
 from runbook.services.marathon.normal_form import app_id
+from runbook.services.marathon.questions import answering_client
 from runbook.site import Site
 
 WATCH = 3.0
@@ -26,8 +28,8 @@ def check_tasks_last(site: Site, definitions: Iterable[App]) -> None:
         return
 
     def probe() -> CheckOutcome:
-        with Marathon.of(site) as marathon:
-            dying = explain_dying(marathon, names)
+        with Cluster(site) as cluster:
+            dying = explain_dying(answering_client(cluster), names)
         if not dying:
             return CheckOutcome(True, f"no app has lost a task to a failure within {WATCH:.0f} s")
         text = "\n".join([f"the new tasks of {', '.join(dying)} fail after their start", *dying.values()])
