@@ -17,7 +17,7 @@ from functools import partial, update_wrapper, wraps
 from typing import Any, ClassVar, Concatenate, Self
 
 from runbook.site import Role, Site
-lazy from runbook.engine.hosts import Hosts  # a cluster that is well is not asked over SSH
+lazy from runbook.engine.hosts import Hosts  # a healthy cluster is not asked over SSH
 
 
 class Cluster:

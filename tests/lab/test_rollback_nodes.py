@@ -98,7 +98,7 @@ def test_a_value_that_stops_a_daemon_is_taken_back(daemon: str, lab: Lab, ask: A
     with writing_client(site):
         status, output = run(command(tmp_path, "apply", changed(site.file, tmp_path, **values), *sections, "--yes"))
     assert status == 1
-    assert "runs again, and is well" in output
+    assert "runs again, and is healthy" in output
     assert CAUSES[daemon] in output
     assert files(lab, ask, site) == before
     approved = {site.hosts[0].address} if daemon == "Docker" else set()
@@ -122,7 +122,7 @@ def test_resume_completes_a_rollback_that_was_killed(lab: Lab, ask: Ask, site: S
     (record,) = (path.parent for path in tmp_path.glob("outputs/*/journal.jsonl"))
     status, output = run(command(tmp_path, "apply", "--resume", record))
     assert status == 1
-    assert "runs again, and is well" in output
+    assert "runs again, and is healthy" in output
     assert files(lab, ask, site) == before
 
 

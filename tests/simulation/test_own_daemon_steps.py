@@ -143,7 +143,7 @@ def test_no_slave_follows_one_that_is_not_back(simulation: Simulation, own: Own)
 def test_a_daemon_that_exits_is_rolled_back(simulation: Simulation, own: Own, daemon: str) -> None:
     path, before = f"/etc/{daemon}/external_log_file", deepcopy(simulation.cluster)
     run = own([File(path, EXITS), Service(daemon, enabled=None, restart_if_newer=(path,))])
-    assert "runs again, and is well" in str(run.error)
+    assert "runs again, and is healthy" in str(run.error)
     assert len(changed(run)) == 1
     check_taken_back(simulation.cluster, before)
 

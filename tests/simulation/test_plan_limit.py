@@ -128,5 +128,5 @@ def test_an_edit_after_a_kill_in_the_middle_of_its_file_asks() -> None:
 def test_a_rollback_is_within_the_plan() -> None:
     simulation, apply = planned(Setup("2", Parameters(), bad_values=True), bad_values.EDITS["2"][0], Command())
     simulation.play(apply)
-    assert "runs again, and is well" in str(simulation.runs[-1].error)
+    assert "runs again, and is healthy" in str(simulation.runs[-1].error)
     assert not unplanned(simulation)

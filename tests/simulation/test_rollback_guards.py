@@ -40,7 +40,7 @@ def test_an_outage_delays_the_rollback_and_leaves_no_outdated_line(at: int, ever
     run = simulation.runs[-1]
     assert simulation.counts["outages"] == 1
     assert run.judge.changes.count(("node1", f"rollback of service {ZOOKEEPER}")) == 1
-    assert "runs again, and is well" in str(run.error)
+    assert "runs again, and is healthy" in str(run.error)
     assert not re.search("rollback failed|may still have|unknown", str(run.error))
     assert run.error.hint.startswith("correct the setting")
 
@@ -84,7 +84,7 @@ def test_a_quorum_that_the_master_never_ran_with_does_not_return() -> None:
         simulation.cluster.write(host, path, "1\n")
     simulation.play(EDITS["2"][0])
     simulation.play(Command())
-    assert "runs again, and is well" in str(simulation.runs[-1].error)
+    assert "runs again, and is healthy" in str(simulation.runs[-1].error)
     assert {host.files[path] for host in masters} == {"2\n"}
 
 

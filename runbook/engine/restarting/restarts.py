@@ -303,7 +303,7 @@ class CallRestarts:
                 hosts.append(run.host)
                 paths.update(paths_of(writes))
         if hosts:
-            text = f"not restarted; until it is taken back, any start reads the untried {first(sorted(paths), 6)}"
+            text = f"not restarted; until it is rolled back, any start reads the untried {first(sorted(paths), 6)}"
             report.state += [(host, text) for host in hosts]
             report.lines.append(f"{first(hosts, 20)}: {text}")
 

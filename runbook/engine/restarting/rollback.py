@@ -295,7 +295,7 @@ class Rollback:
         results = self._apply_steps(run, steps)
         restored = paths_with(Status.CHANGED, steps, results)
         if restored:
-            self.report.add_state(run.host, f"changes taken back: {first(restored, 6)}")
+            self.report.add_state(run.host, f"changes rolled back: {first(restored, 6)}")
         _raise_for_status(results, {Status.UNREACHABLE}, HostUnreachable)
         _raise_for_status(results, {Status.FAILED}, StepFailed)
         _raise_for_status(results, {Status.KEPT}, _PermanentFailure)
@@ -338,11 +338,11 @@ class Rollback:
             return
         probe = partial(self.health.works, self._host)
         try:
-            require([Precondition(f"{self._host} is well after the rollback", probe, self.health.patience)])
+            require([Precondition(f"{self._host} is healthy after the rollback", probe, self.health.patience)])
         except CheckFailed as error:
             self.run.read_daemon(self._labels[0])  # raises HostUnreachable if the check has only met an outage
             raise _PermanentFailure(error.message) from error
-        self._report_state(f"rolled back: {names} runs again, and is well")
+        self._report_state(f"rolled back: {names} runs again, and is healthy")
 
     def _apply_steps(
         self, run: HostRun, steps: Sequence[FactStep], conditions: Sequence[Precondition] = ()

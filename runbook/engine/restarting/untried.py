@@ -48,7 +48,7 @@ def take_back(runs: Sequence[HostRun], undo: UndoLog, approval: Approval) -> Non
         pending[:] = [run for run in pending if setbacks[run.host]]
         return [run.host for run in pending]
 
-    silence.repeat_after_outages(attempt, "untried files there must be taken back")
+    silence.repeat_after_outages(attempt, "untried files there must be rolled back")
     _emit_grouped(setbacks)
 
 
@@ -74,7 +74,7 @@ def _roll_back_host(run: HostRun, undo: UndoLog, approval: Approval) -> Iterator
             raise
         except RunbookError as error:
             kind = _Setback if isinstance(error, HostUnreachable) else Note
-            yield kind.warning(f"{_STAYS} {first(paths_of(writes), 6)}, which could not be taken back: {error.message}")
+            yield kind.warning(f"{_STAYS} {first(paths_of(writes), 6)}, whose rollback failed: {error.message}")
     state = undo[run.host]
     for restart in state.restarts:  # of a later chapter, for a file that an earlier one has written
         if restart.label not in undo.daemons(run.host) and restart.record == run.record and not restart.has_begun:
@@ -113,7 +113,7 @@ def _roll_back_daemon_files(
     emit(event="rollback", host=run.host)
     results = apply_rollback_steps(run, steps, approval)
     if restored := paths_with(Status.CHANGED, steps, results):
-        yield Note(f"{daemon.label} was not restarted, so its files were taken back: {first(restored, 6)}")
+        yield Note(f"{daemon.label} was not restarted, so its files were rolled back: {first(restored, 6)}")
     if lost := [result for result in results if result.status is Status.UNREACHABLE]:
         raise HostUnreachable(lost[0].summary)
     staying = {path: write.irreversible for write in writes if not write.has_copies for path in write.paths}

@@ -1,4 +1,4 @@
-"""The part of the briefing that lists what has left no effect: changes that were taken back, and refused gates."""
+"""The part of the briefing that lists what has left no effect: changes that were rolled back, and refused gates."""
 
 from collections.abc import Iterator, Sequence
 

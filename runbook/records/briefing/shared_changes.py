@@ -61,7 +61,7 @@ def list_standing_changes(record: ShownRecord) -> list[SharedChange]:
 
 
 def list_past_changes(record: ShownRecord) -> list[SharedChange]:
-    """Return the changes that were overtaken or taken back."""
+    """Return the changes that were overtaken or rolled back."""
     return _share_edits(edit for edit in record.effect.edits if edit.fate not in (Fate.STANDS, Fate.AMENDED))
 
 

@@ -152,7 +152,7 @@ def test_files_of_earlier_calls_come_back_on_all_hosts_and_no_restart_is_due_aft
     files = shop.files()
     for content in ("first", "hangs"):
         shop.hosts.apply(lambda host, content=content: [shop.file(host, content), shop.file(host, "kept", "motd")])
-    with pytest.raises(CheckFailed, match="runs again, and is well"):
+    with pytest.raises(CheckFailed, match="runs again, and is healthy"):
         shop.roll("hangs")
     assert (shop.files(), shop.running("node1")) == (files, "good")
     assert shop.path("node1", "motd").read_text() == "kept"
@@ -170,7 +170,7 @@ def test_a_link_that_cannot_come_back_is_named_although_the_daemon_is_well(shop:
     link = shop.path("node1", "etc/link")
     link.symlink_to(shop.path("node1"))
     shop.hosts.apply(lambda host: [Absent(str(shop.path(host, "etc/link")))])
-    with pytest.raises(CheckFailed, match="runs again, and is well") as failure:
+    with pytest.raises(CheckFailed, match="runs again, and is healthy") as failure:
         shop.roll("hangs")
     assert not link.is_symlink()
     assert f"node1: not put back: {link}: it is no plain file" in failure.value.message
@@ -200,7 +200,7 @@ def test_the_next_attempt_completes_it_after_a_kill(shop: Shop, moment: dict[str
     with at(kill, **moment), pytest.raises(Killed):
         shop.roll("exits")
     shop.resume()
-    with pytest.raises(ApplyFailed, match="runs again, and is well"):
+    with pytest.raises(ApplyFailed, match="runs again, and is healthy"):
         shop.roll("exits")
     assert (shop.files(), shop.running("node1")) == (files, "good")
     assert (
@@ -253,7 +253,7 @@ def test_the_repair_of_a_daemon_that_was_unwell_stays(shop: Shop) -> None:
 
 def test_a_daemon_that_hangs_is_rolled_back_if_a_later_step_fails(shop: Shop) -> None:
     warm_up = Command("warm up", "false", "false")
-    with pytest.raises(ApplyFailed, match="runs again, and is well"):
+    with pytest.raises(ApplyFailed, match="runs again, and is healthy"):
         shop.hosts.rolling(lambda host: [*shop.steps("hangs")(host), warm_up], until=shop.works, patience=0.0)
     assert shop.running("node1") == "good"
 
@@ -327,7 +327,7 @@ def test_a_new_run_names_the_change_that_was_killed_and_takes_it_back(shop: Shop
         shop.roll("exits")
     assert _note(shop).stat().st_mode & 0o777 == 0o600
     shop.begin_anew()
-    with pytest.raises(ApplyFailed, match="runs again, and is well"):
+    with pytest.raises(ApplyFailed, match="runs again, and is healthy"):
         shop.roll("exits")
     assert any(text.startswith("unfinished change on node1, when this apply began: ") for text in shop.notes())
     assert (shop.files(), shop.running("node1")) == (files, "good")

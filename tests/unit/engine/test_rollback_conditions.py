@@ -22,7 +22,7 @@ from tests.support.hosts.loopback import Fleet
 from tests.unit.engine.test_rollback import Killed, at, kill
 
 HOSTS = 2
-WELL = "rolled back: shop runs again, and is well"
+HEALTHY = "rolled back: shop runs again, and is healthy"
 CORRECT = "correct the setting, then plan and apply again"
 
 
@@ -148,13 +148,13 @@ def test_a_daemon_that_runs_is_not_ended_while_the_cluster_needs_it(cluster: Clu
     assert (cluster.starts("node1"), cluster.files()) == (["hangs"], ["good", "good"])
     assert failure.value.parts.state[-1] == ("node1", "shop runs")
     assert "--resume" in failure.value.hint
-    with pytest.raises(ApplyFailed, match=WELL):
+    with pytest.raises(ApplyFailed, match=HEALTHY):
         cluster.roll(cluster.steps("hangs"))
     assert cluster.starts("node1") == ["hangs", "good"]
 
 
 def test_a_daemon_that_has_exited_is_started_although_the_cluster_can_spare_none(cluster: Cluster) -> None:
-    with pytest.raises(ApplyFailed, match=WELL):
+    with pytest.raises(ApplyFailed, match=HEALTHY):
         cluster.roll(cluster.steps("exits"), before=spared_only_before_its_restart(cluster))
     assert cluster.starts("node1") == ["exits", "good"]
 
@@ -171,9 +171,9 @@ def test_the_error_tells_what_the_daemon_logged_and_what_became_of_each_host(clu
     assert failure.value.parts.logs == (("node1", "\n".join(shown)),)
     assert "\n  ".join(["node1: shop logged:", *shown]) in failure.value.message
     assert failure.value.parts.state == (
-        ("node1", f"changes taken back: {cluster.path('node1')}"),
-        ("node2", f"changes taken back: {cluster.path('node2')}"),
-        ("node1", WELL),
+        ("node1", f"changes rolled back: {cluster.path('node1')}"),
+        ("node2", f"changes rolled back: {cluster.path('node2')}"),
+        ("node1", HEALTHY),
     )
     assert failure.value.hint == CORRECT
 
@@ -192,7 +192,7 @@ def test_a_daemon_that_was_unwell_and_whose_script_fails_is_rolled_back_unchecke
 
 
 def test_a_daemon_that_stays_unwell_after_its_rollback_is_left_to_the_operator(cluster: Cluster) -> None:
-    with pytest.raises(CheckFailed, match=r"the rollback failed: .* is well after the rollback") as failure:
+    with pytest.raises(CheckFailed, match=r"the rollback failed: .* is healthy after the rollback") as failure:
         cluster.roll(cluster.steps("new"), until=lambda host: CheckOutcome(not cluster.starts(host), "no answer"))
     assert failure.value.hint.startswith("repair the daemon on that host")
     assert cluster.roll(cluster.steps("better")).changed
@@ -229,13 +229,13 @@ def test_the_wait_ends_when_the_daemon_has_exited(cluster: Cluster) -> None:
         cluster.path(host, "shop.pid").unlink(missing_ok=True)
         return cluster.works(host)
 
-    with pytest.raises(CheckFailed, match=f"(?s)shop on node1 exited after it was started.*{WELL}"):
+    with pytest.raises(CheckFailed, match=f"(?s)shop on node1 exited after it was started.*{HEALTHY}"):
         cluster.roll(cluster.steps("new"), until=crash, works=cluster.works, patience=600.0)
     assert cluster.starts("node1") == ["new", "good"]
 
 
 def test_a_daemon_that_was_well_is_rolled_back_before_the_patience_ends(cluster: Cluster) -> None:
-    with pytest.raises(CheckFailed, match=WELL):
+    with pytest.raises(CheckFailed, match=HEALTHY):
         cluster.roll(cluster.steps("hangs"), patience=600.0, rollback_after=lambda: 0.0)
     assert cluster.starts("node1") == ["hangs", "good"]
 
@@ -313,7 +313,7 @@ def test_a_shared_file_comes_back_with_those_of_the_daemon(cluster: Cluster) -> 
     cluster.hosts.apply(lambda host: [cluster.file(host, "new", "address")])
     cluster.hosts = cluster.hosts.only("node1")
     shared = (str(cluster.path("node1", "address")),)
-    with pytest.raises(ApplyFailed, match=WELL):
+    with pytest.raises(ApplyFailed, match=HEALTHY):
         cluster.roll(cluster.steps("exits", reading={"shared": shared}))
     assert not cluster.path("node1", "address").exists()
 
@@ -368,7 +368,7 @@ def interrupted(cluster: Cluster, content: str, **moment: object) -> None:
 
 def test_a_restart_that_was_not_seen_to_come_back_is_judged_by_the_next_attempt(cluster: Cluster) -> None:
     interrupted(cluster, "hangs", step="shop", status="changed")
-    with pytest.raises(CheckFailed, match=WELL):
+    with pytest.raises(CheckFailed, match=HEALTHY):
         cluster.roll(cluster.steps("hangs"))
     assert (cluster.starts("node1"), cluster.starts("node2")) == (["hangs", "good"], [])
 
@@ -386,7 +386,7 @@ def test_a_daemon_that_has_started_since_its_files_came_back_is_left_alone_if_it
 ) -> None:
     interrupted(cluster, "exits", step="rollback of shop", status="changed")
     cluster.path("node1", "shop.loaded").write_text(meanwhile)
-    with pytest.raises(ApplyFailed, match=WELL):
+    with pytest.raises(ApplyFailed, match=HEALTHY):
         cluster.roll(cluster.steps("exits"))
     assert cluster.starts("node1") == ["exits", *starts]
 
@@ -394,7 +394,7 @@ def test_a_daemon_that_has_started_since_its_files_came_back_is_left_alone_if_it
 def test_a_daemon_that_started_before_its_files_came_back_is_restarted(cluster: Cluster) -> None:
     interrupted(cluster, "errs", event="rollback")
     cluster.path("node1", "shop.pid").write_text("99")
-    with pytest.raises(ApplyFailed, match=WELL):
+    with pytest.raises(ApplyFailed, match=HEALTHY):
         cluster.roll(cluster.steps("errs"))
     assert cluster.starts("node1") == ["errs", "good"]
 

@@ -28,7 +28,7 @@ WAITING = replace(RESTART, has_begun=False)
 FAILED = replace(RESTART, failed="new")
 TILL = OpenRestart("till", DaemonReading("old", ("/till",)), record="mine")
 CONF, SHOP = "rollback of /shop/conf", "rollback of shop"
-WELL = "a: rolled back: shop runs again, and is well"
+HEALTHY = "a: rolled back: shop runs again, and is healthy"
 
 
 def write(path="/shop/conf", record="mine", **options) -> UnprovedWrite:
@@ -182,20 +182,20 @@ def test_the_files_come_back_newest_first_then_the_daemon_then_its_own_shared_fi
 @pytest.mark.parametrize(
     ("outcomes", "line", "hint", "stays_open"),
     [
-        ({}, WELL, "correct", False),
+        ({}, HEALTHY, "correct", False),
         ({CONF: Status.SKIPPED}, "a: not put back: /shop/conf: why", "correct", False),
         ({CONF: Status.FAILED}, "a: the rollback failed: /shop/conf: why", "complete", True),
         ({CONF: Status.KEPT}, "a: shop runs; not put back: /shop/conf", "repair", False),
         ({SHOP: Status.UNREACHABLE}, "a: the rollback failed: shop: why", "complete", True),
         ({SHOP: Status.SKIPPED}, "a: shop runs", "complete", True),
-        ({SHOP: Status.FAILED}, "a: changes taken back: /shop/conf", "repair", False),
+        ({SHOP: Status.FAILED}, "a: changes rolled back: /shop/conf", "repair", False),
     ],
 )
 def test_a_rollback_stays_open_only_if_another_attempt_can_help(timeouts, outcomes, line, hint, stays_open):
     made = roll_back(Host(restarts=[FAILED], outcomes=outcomes))
     assert line in made.report.lines
     assert (made.report.hint.split()[0], bool(made.undo["a"].restarts)) == (hint, stays_open)
-    assert (WELL in made.report.lines) is (hint == "correct")
+    assert (HEALTHY in made.report.lines) is (hint == "correct")
 
 
 @pytest.mark.parametrize(("status", "hint"), [(Status.UNREACHABLE, "complete"), (Status.KEPT, "correct")])
@@ -273,7 +273,7 @@ def test_a_daemon_is_started_unless_it_has_recovered(
 def test_a_former_daemon_that_runs_again_gets_time_to_rejoin_before_a_second_restart(timeouts):
     host = Host(instance="later", restarts=[FAILED], writes=[])
     made = roll_back(host, checked=DaemonHealth(lambda host: CheckOutcome(bool(timeouts), "it joins"), patience=7.0))
-    assert (host.done, made.report.lines) == ([], [WELL])
+    assert (host.done, made.report.lines) == ([], [HEALTHY])
 
 
 @pytest.mark.parametrize(
@@ -288,7 +288,7 @@ def test_a_process_is_ended_only_if_the_cluster_can_spare_it(timeouts, instance,
 @pytest.mark.parametrize(
     ("checked", "was_well", "text", "hint"),
     [
-        (health("a"), True, "shop, till runs again, and is well", "correct"),
+        (health("a"), True, "shop, till runs again, and is healthy", "correct"),
         (health(), True, "the rollback failed: no answer", "repair"),
         (health(), False, "nothing beyond that was checked", "correct"),
         (DaemonHealth(), True, "nothing beyond that was checked", "correct"),

@@ -18,7 +18,7 @@ MINE, THEIRS = write("mine"), write("theirs")
 WAITING = OpenRestart("shop", RUNNING, has_begun=False, record="mine")
 BEGUN = replace(WAITING, has_begun=True)
 SHOP = Daemon()
-TAKEN_BACK = f"node1: shop was not restarted, so its files were taken back: {PATH}"
+TAKEN_BACK = f"node1: shop was not restarted, so its files were rolled back: {PATH}"
 STAYS = "the next start, also at a boot, reads the untried"
 NEVER_RAN = f"node1: {STAYS} {PATH}: the daemon never ran with the former file, so it stays"
 
@@ -210,7 +210,7 @@ def test_lost_hosts_share_one_warning_that_names_twenty_of_them(emitted):
         log.assume(name, HostUndo((MINE,)))
         log.daemons(name).update(shop=SHOP, till=Daemon("till"))
     untried.take_back([Run(host=name, error=HostUnreachable("lost")) for name in names], log, None)
-    text = f"{', '.join(names[:20])} and 1 more: {STAYS} {PATH}, which could not be taken back: lost"
+    text = f"{', '.join(names[:20])} and 1 more: {STAYS} {PATH}, whose rollback failed: lost"
     assert emitted == [{"event": "note", "text": text, "level": "warning"}]
 
 

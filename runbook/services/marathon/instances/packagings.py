@@ -67,7 +67,7 @@ _FLAGS = {
         zk_operation_max_retries zk_session_timeout zk_timeout
     """,
 }
-"""The flags by the version that removed them, because an upgrade cannot be taken back.
+"""The flags by the version that removed them, because an upgrade cannot be undone.
 
 Only a start shows whether a version has a flag yet. `±x` is `--x` or `--disable_x`; `?x` is `--x` or nothing.
 """
