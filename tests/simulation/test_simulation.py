@@ -214,6 +214,7 @@ def _failing() -> Iterator[None]:
         for subject in SCENARIOS
     ],
 )
+@pytest.mark.slow
 def test_no_scenario_violates_an_invariant(subject: str) -> None:
     counts: Counter[str] = Counter()
     options = settings(

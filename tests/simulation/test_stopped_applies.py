@@ -103,6 +103,7 @@ def _edit(chapter: str, value: str) -> Edit:
 
 @pytest.mark.parametrize("value", VALUES)
 @pytest.mark.parametrize("chapter", DAEMONS)
+@pytest.mark.slow
 def test_a_new_apply_ends_a_change_that_stopped_at_some_points(chapter: str, value: str) -> None:
     edit = _edit(chapter, value)
     points = stops.points(partial(_stop, _begin(chapter, edit), Command()))

@@ -174,6 +174,7 @@ CELLS = (
 )
 
 
+@pytest.mark.slow
 def test_a_rollout_keeps_every_line_and_counts_what_is_cut(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PYTHONPATH", os.pathsep.join([str(FIXTURES), os.environ.get("PYTHONPATH", "")]))
     monkeypatch.setattr(execution, "LARGEST_OUTPUT", 60_000)

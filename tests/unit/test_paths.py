@@ -147,6 +147,7 @@ def test_a_link_of_another_user_is_refused(top: Path) -> None:
     assert "01_more.ipynb: belongs to the user" in refusal("rollout sites/a.yml")
 
 
+@pytest.mark.slow
 def test_no_module_is_imported_from_a_directory_that_all_may_write(top: Path) -> None:
     assert may_import_from_here()
     top.chmod(0o1777)

@@ -93,6 +93,7 @@ def test_cluster_that_is_well_has_no_finding(name: str, replayed: Replayed) -> N
 
 
 @pytest.mark.parametrize("name", IN_STATUS)
+@pytest.mark.slow
 def test_status_names_the_cause_first(name: str, replayed: Replayed) -> None:
     status = ClusterStatus.ask(replayed(name), explain=True)
     assert status.exit_status != 0

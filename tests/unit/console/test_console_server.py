@@ -253,6 +253,7 @@ def test_the_token_is_exchanged_for_a_cookie(served: Console) -> None:
     assert asked.status_code == 404
 
 
+@pytest.mark.slow
 def test_a_long_tmpdir_leaves_room_for_the_sockets_of_kernels(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The length of a socket's path is limited to 107 bytes (unix(7), sun_path)."""
     directory = tmp_path / ("a-job-of-a-batch-system-" * 4)

@@ -173,6 +173,7 @@ MARKS = {"hangs": pytest.mark.long(part="variants")}
 SECRET = "Tr0ub4dor"
 
 
+@pytest.mark.slow
 def test_every_fact_has_a_case_and_a_script_that_only_fetches() -> None:
     assert kinds(Fact) - {Probe} == set(map(type, PROGRAMS))  # a probe has no script of its own
     assert [
@@ -190,6 +191,7 @@ CASES = [
 
 
 @pytest.mark.parametrize(("fact", "program", "fault"), CASES)
+@pytest.mark.slow
 def test_a_fault_makes_only_its_own_fact_unknown(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, fact: AnyFact, program: str, fault: str
 ) -> None:

@@ -299,6 +299,7 @@ def test_one_process_writes_a_run(tmp_path):
 
 
 @pytest.mark.timeout(900)
+@pytest.mark.slow
 def test_a_run_that_was_killed_before_it_wrote_its_summary_is_completed(top):
     run = fleet_run(top / "outputs", a=OK)
     assert "nothing to resume" in CliRunner().invoke(main, ["fleet", "verify", "--resume", "last"]).output

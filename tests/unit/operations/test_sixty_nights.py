@@ -251,6 +251,7 @@ class SimulatedSite:
         return Fetched(0, "\n".join([*lines, "status 0\n"]))
 
 
+@pytest.mark.slow
 def test_sixty_ordinary_nights_and_ten_troubles(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     site = SimulatedSite(working_directory, monkeypatch)
     check = site.check

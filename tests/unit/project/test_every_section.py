@@ -43,6 +43,7 @@ def site_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 @pytest.mark.parametrize("mode", [Mode.PLAN, Mode.VERIFY])
 @pytest.mark.parametrize("notebook", NOTEBOOKS, ids=lambda path: path.stem)
+@pytest.mark.slow
 def test_only_the_last_cell_raises(site_file: Path, notebook: Path, mode: Mode) -> None:
     names: dict[str, Any] = {}
     cells = [cell for cell in nbformat.read(notebook, as_version=4).cells if cell.cell_type == "code"]

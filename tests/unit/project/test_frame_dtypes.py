@@ -36,6 +36,7 @@ def run_cells(notebook: Path, site_file: Path) -> Iterator[tuple[str, Any]]:
 
 
 @pytest.mark.parametrize("notebook", NOTEBOOKS, ids=lambda path: path.stem)
+@pytest.mark.slow
 def test_every_frame_is_typed(
     notebook: Path, recording: ClusterRecording, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:

@@ -220,6 +220,7 @@ def test_refusal_names_the_holder_until_it_is_killed(
     assert holder_of(site) is None
 
 
+@pytest.mark.slow
 def test_one_of_many_processes_gets_the_lock() -> None:
     with other_processes(3) as processes:
         for process in processes:

@@ -246,6 +246,7 @@ def known(answer: FactAnswer) -> object:
         ("exit 127", "?", "?"),
     ],
 )
+@pytest.mark.slow
 def test_the_question_reads_packages_and_processes(
     tmp_path: Path, shell: str, rpm: str, installed: str | None, running: str | None
 ) -> None:

@@ -71,6 +71,7 @@ def test_frame_with_missing_values_can_be_plotted() -> None:
     assert picture.getvalue().startswith(b"\x89PNG")
 
 
+@pytest.mark.slow
 def test_only_a_plot_imports_matplotlib() -> None:
     code = "import sys, runbook.cli; from runbook.chapters import *; sys.exit('matplotlib' in sys.modules)"
     subprocess.run([sys.executable, "-c", code], check=True)

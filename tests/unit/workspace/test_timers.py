@@ -316,6 +316,7 @@ def test_a_unit_that_systemd_ends_is_reported() -> None:
 
 
 @pytest.mark.parametrize(("days", "notices"), [(0.25, 0), (1.25, 1)])
+@pytest.mark.slow
 def test_a_missed_night_has_a_notification_beside_that_of_a_standing_finding(days: float, notices: int) -> None:
     made(Store.create(Path("store")), days, **PARTS)
     closed = record.begin(Path("outputs"), Site.load(SITE), Mode.VERIFY)

@@ -229,6 +229,7 @@ def test_own_settings_are_apart_from_those_of_jupyterlab(tmp_path: Path, monkeyp
     assert settings.own_settings() == tmp_path / "runbook" / "jupyterlab"
 
 
+@pytest.mark.slow
 def test_server_requires_its_token_and_leaves_no_empty_record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PRACTICE_SECRET", "a-secret")
     with opened(tmp_path, SITE, home=tmp_path / "home", notebooks=ROOT / "notebooks") as site:

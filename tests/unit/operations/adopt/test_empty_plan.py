@@ -99,6 +99,7 @@ def adopt(monkeypatch: pytest.MonkeyPatch):
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.slow
 def test_the_plan_is_empty(adopt, seed: int) -> None:
     adopted = adopt(DrawnCluster(seed))
     assert adopted.differences("plan") == {}
