@@ -5,7 +5,7 @@ The operations run the parts. They take the lock, check the backup, ask at the g
 """
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
@@ -187,3 +187,9 @@ class RestorablePart(Part):
         Called in mode `verify`, and after a restore, which fails if any remain.
         """
         return self.plan(backup).differences
+
+    def check_working(self, backup: Backup, restored: Collection[str]) -> None:
+        """Raise CheckFailed if something is as in the backup, but does not work. Called at the end of an apply.
+
+        `restored`: the subjects that this run has changed.
+        """

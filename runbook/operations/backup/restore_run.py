@@ -110,6 +110,8 @@ class RestoreRun:
         if failed:
             hint = "all else is restored; fix the causes above, and restore again"
             raise StepFailed(f"{first(failed, 10)}: still different from the backup after the restore", hint)
+        for part in self.parts:
+            part.check_working(self.backup, {item.subject for item in self.done.get(part.name, ())})
 
     def _restore_all(self) -> list[str]:
         """Prepare and restore each part in turn, and fill `failed`. Return the items that were not restored."""

@@ -4,6 +4,7 @@
 and from 1.5 on with the fields of the networking API in place of `ports`, `uris` and those of Docker containers.
 """
 
+from datetime import UTC, datetime
 from typing import Any
 
 Json = dict[str, Any]
@@ -145,3 +146,12 @@ def task(number: int, *, app: str = "/hello", host: str = "node1", **more: Any) 
         "ipAddresses": [{"ipAddress": "198.51.100.11", "protocol": "IPv4"}],
         **more,
     }
+
+
+def fail_task(app: dict[str, Any], *, replaced: bool = False, **fields: str) -> None:
+    """Give a listed app a last failure: by default just now, of its present version, and without a successor."""
+    failure = {"state": "TASK_FAILED", "message": "Command exited with status 127", "host": "127.0.0.1"}
+    failure |= {"taskId": "web.1", "timestamp": datetime.now(UTC).isoformat(), "version": VERSION}
+    app["lastTaskFailure"] = failure | fields
+    if not replaced:
+        app |= {"tasks": [], "tasksRunning": 0}

@@ -1,7 +1,7 @@
 """The operation `app` with a Marathon on the loopback. The secret files on hosts are in tests/lab/test_one_app.py."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -17,7 +17,7 @@ from runbook.records import journal
 from runbook.services.marathon.apps import lasting
 from tests.support.doubles.marathon import FakeMarathon, marathon_site, parameters
 from tests.support.samples.capacity import capacity_of
-from tests.support.samples.marathon_answers import VERSION, in_11
+from tests.support.samples.marathon_answers import VERSION, fail_task, in_11
 
 Json = dict[str, Any]
 WEB: Json = {"cmd": "serve 2", "cpus": 0.1, "mem": 16}
@@ -86,25 +86,24 @@ def test_deploy_changes_one_app_and_needs_only_its_secrets(web: OneApp) -> None:
         web.open("deploy", {"other": other}, app="other")
 
 
-def end_tasks_after_the_deployment(web: OneApp, monkeypatch: pytest.MonkeyPatch, failed_version: str) -> None:
-    """Let /web lose its task once it is watched, with a last failure of that version."""
-    failure = {"state": "TASK_FAILED", "message": "Command exited with status 127", "host": "127.0.0.1"}
-    failure |= {"taskId": "web.1", "timestamp": VERSION, "version": failed_version}
-    poll = lasting.poll
+def fail_while_watched(web: OneApp, monkeypatch: pytest.MonkeyPatch, **failure: Any) -> None:
+    """Let a task of /web fail between the two readings of the watch."""
 
-    def end_and_poll(*arguments: Any, **options: Any) -> Any:
-        web.fake.apps["/web"] |= {"tasks": [], "tasksRunning": 0, "lastTaskFailure": failure}
-        return poll(*arguments, **options)
+    def read_twice(read: Callable[[], bool], **_: float) -> None:
+        read()
+        fail_task(web.fake.apps["/web"], **failure)
+        read()
 
-    monkeypatch.setattr(lasting, "poll", end_and_poll)
+    monkeypatch.setattr(lasting, "poll", read_twice)
 
 
+@pytest.mark.parametrize("replaced", [False, True])
 @pytest.mark.parametrize("action", ["deploy", "revert"])
 def test_a_task_that_ends_after_its_deployment_fails_the_run(
-    web: OneApp, monkeypatch: pytest.MonkeyPatch, action: str
+    web: OneApp, monkeypatch: pytest.MonkeyPatch, action: str, replaced: bool
 ) -> None:
     web.has({**WEB, "cmd": "serve 1"}, WEB)
-    end_tasks_after_the_deployment(web, monkeypatch, VERSION)
+    fail_while_watched(web, monkeypatch, replaced=replaced)
     with pytest.raises(CheckFailed, match=r"(?s)the new tasks of /web fail after their start.*status 127"):
         web.open(action, {"web": {**WEB, "cmd": "sevre"}}, approve_all=True).change()
 
@@ -112,17 +111,31 @@ def test_a_task_that_ends_after_its_deployment_fails_the_run(
 @pytest.mark.parametrize("action", ["deploy", "revert"])
 def test_a_rerun_between_two_failures_fails_too(web: OneApp, monkeypatch: pytest.MonkeyPatch, action: str) -> None:
     web.has(WEB)
-    web.fake.apps["/web"]["lastTaskFailure"] = {"state": "TASK_FAILED", "version": VERSION}
-    end_tasks_after_the_deployment(web, monkeypatch, VERSION)
+    fail_task(web.fake.apps["/web"], replaced=True, taskId="web.0")
+    fail_while_watched(web, monkeypatch)
     version = {"version": "2016-05-01T00:00:00.000Z"} if action == "revert" else {}
     with pytest.raises(CheckFailed, match="the new tasks of /web fail after their start"):
         web.open(action, {"web": WEB}, **version).change()
     assert [step["status"] for step in web.recorded("step")] == ["ok"]
 
 
-def test_a_failure_of_the_former_definition_does_not_count(web: OneApp, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unchanged_app_is_not_watched_for_an_old_failure(web: OneApp) -> None:
     web.has(WEB)
-    end_tasks_after_the_deployment(web, monkeypatch, "2015-01-01T00:00:00.000Z")
+    fail_task(web.fake.apps["/web"], replaced=True, timestamp=VERSION)
+    web.open("deploy", {"web": WEB}).change()
+    assert "the new tasks keep running" not in [check["name"] for check in web.recorded("check")]
+
+
+@pytest.mark.parametrize("failure", [{"version": "2015-01-01T00:00:00.000Z"}, {"timestamp": VERSION}])
+def test_a_failure_of_the_former_definition_or_of_long_ago_does_not_count(
+    web: OneApp, monkeypatch: pytest.MonkeyPatch, failure: dict[str, str]
+) -> None:
+    def read_without_a_task(read: Callable[[], bool], **_: float) -> None:
+        fail_task(web.fake.apps["/web"], **failure)
+        read()
+
+    web.has(WEB)
+    monkeypatch.setattr(lasting, "poll", read_without_a_task)
     web.open("deploy", {"web": {**WEB, "cmd": "serve 3"}}, approve_all=True).change()
     last = web.recorded("check")[-1]
     assert (last["name"], last["holds"]) == ("the new tasks keep running", True)

@@ -4,7 +4,7 @@ Definitions contain secrets that the parameters do not know. So results and gate
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
@@ -44,7 +44,7 @@ from runbook.secrets import mask
 from runbook.services.common.host_data import host_data, is_host_access, read_paths
 from runbook.services.marathon.apps.completeness import is_complete, with_known_health
 from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp
-from runbook.services.marathon.apps.lasting import explain_dying, select_unchecked
+from runbook.services.marathon.apps.lasting import check_tasks_last, may_be_dying
 from runbook.services.marathon.apps.own_apps import NAMED, dependency_runs
 from runbook.services.marathon.apps.shared_data import DataWriters
 from runbook.services.marathon.apps.steps import require_secret_files
@@ -52,7 +52,7 @@ from runbook.services.marathon.client import Json, Marathon
 from runbook.services.marathon.definitions import STATE, App, field_values, without_fields
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.normal_form import dependencies_of, docker_of
-from runbook.services.marathon.questions import defined_apps, running_deployments
+from runbook.services.marathon.questions import defined_apps, listed_apps, running_deployments
 from runbook.services.mysql.places import directories_of
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter
@@ -278,10 +278,14 @@ class AppDefinitions(RestorablePart):
                     raise
                 except (ApplyFailed, CheckFailed, SecretError, ServiceError, StepFailed) as error:
                     failures[item.app.id] = mask(f"{error.message}; {error.hint or 'restore again'}")
-            started = select_unchecked(item.app.definition for item in feasible if item.app.ran) - failures.keys()
-            for name, causes in explain_dying(marathon, started).items():
-                failures[name] = mask(f"its definition is restored, but its tasks fail after their start\n{causes}")
         return {f"app {name}": reason for name, reason in failures.items()}
+
+    def check_working(self, backup: Backup, restored: Collection[str]) -> None:
+        """Watch the tasks of the restored apps, and of the selected ones that have just lost one."""
+        saved = backup.json(ENTRY)["apps"]
+        names = {name for name in self.selection.apps or saved if saved[name]["ran"]} - {self._mysql_app_id}
+        listed = (app for app in listed_apps(Cluster(self.site)) if app["id"] in names)
+        check_tasks_last(self.site, [app for app in listed if f"app {app['id']}" in restored or may_be_dying(app)])
 
     def _restore_app(
         self, planner: AppPlanner, images: AppImages, item: AppRestore, saved: Mapping[str, SavedApp]

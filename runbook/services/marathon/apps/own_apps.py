@@ -28,7 +28,7 @@ from runbook.services.marathon.apps.completeness import (
 from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.apps.deployments import DeployedApp, only_scales
 from runbook.services.marathon.apps.fit import slaves_of
-from runbook.services.marathon.apps.lasting import check_tasks_last, has_failed_as_defined
+from runbook.services.marathon.apps.lasting import check_tasks_last, may_be_dying
 from runbook.services.marathon.apps.listing import AppListing
 from runbook.services.marathon.apps.next_start import require_image_at_start
 from runbook.services.marathon.apps.replacing import record_start, with_deployments
@@ -219,7 +219,7 @@ class AppRollout:
             current = self._listing.by_id().get(step.name)
         if current and list_secret_files(step.app):
             step = replace(step, outdated=list_outdated_tasks(self._hosts, current, written))
-        result = self._run_step(step, has_failed=current is not None and has_failed_as_defined(current))
+        result = self._run_step(step, has_failed=current is not None and may_be_dying(current))
         self._results += result
         has_files = list_secret_files(step.app) or (current and list_secret_files(current))
         if has_files and not (result.failed or result.having(Status.SKIPPED)):

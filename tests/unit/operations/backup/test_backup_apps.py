@@ -10,13 +10,12 @@ from unittest.mock import Mock
 import pytest
 
 from runbook.engine.hosts import Hosts
-from runbook.errors import AppInvalid, BackupError, EndpointUnreachable, NoLeader
+from runbook.errors import AppInvalid, BackupError, CheckFailed, EndpointUnreachable, NoLeader
 from runbook.operations.backup.addresses import save_addresses
 from runbook.operations.backup.apps.part import AppDefinitions
 from runbook.operations.backup.mesos import MesosSettings
 from runbook.operations.backup.part import Part
 from runbook.operations.backup.selection import BackupSelection
-from runbook.services.marathon.apps import lasting
 from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.client import Marathon
 from runbook.services.registry.client import Registry
@@ -24,7 +23,7 @@ from runbook.site import Site
 from runbook.store import Backup, Recipients, Store
 from tests.support.doubles.http_server import Loopback, Piece, Request, answer
 from tests.support.doubles.marathon import FakeMarathon, parameters
-from tests.support.samples.marathon_answers import task
+from tests.support.samples.marathon_answers import fail_task, task
 from tests.unit.operations.backup.test_backup import FORMAT_1
 
 Json = dict[str, Any]
@@ -95,27 +94,16 @@ def test_apps_return_in_the_order_of_their_dependencies(apps: Apps, monkeypatch:
     assert list(apps.fake.apps) == ["/z", "/shop/db", "/shop/api", "/a"]
 
 
-def test_a_restored_app_whose_task_then_fails_is_reported(apps: Apps, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("restored", [["app /good", "app /web"], []], ids=["restored", "rerun"])
+def test_a_restored_app_whose_tasks_keep_failing_is_reported(apps: Apps, restored: list[str]) -> None:
     apps.put("/good")
     apps.put("/web")
     backup = apps.save()
-    apps.fake.apps.clear()
-    poll = lasting.poll
-
-    def end_and_poll(*arguments: Any, **options: Any) -> Any:
-        app = apps.fake.apps["/web"]
-        failure = {"state": "TASK_FAILED", "message": "status 127", "host": "127.0.0.1", "taskId": "web.1"}
-        app |= {"tasks": [], "tasksRunning": 0}
-        app["lastTaskFailure"] = failure | {"timestamp": app["version"], "version": app["version"]}
-        return poll(*arguments, **options)
-
-    monkeypatch.setattr(lasting, "poll", end_and_poll)
-    ((item, reason),) = apps.part().restore(backup, apps.part().plan(backup)).items()
-    assert (item, reason.partition("\n")[0]) == (
-        "app /web",
-        "its definition is restored, but its tasks fail after their start",
-    )
-    assert "status 127" in reason
+    apps.part().check_working(backup, restored)
+    fail_task(apps.fake.apps["/web"])
+    with pytest.raises(CheckFailed, match=r"(?s)the new tasks of /web fail after their start.*status 127"):
+        apps.part().check_working(backup, restored)
+    apps.part("/good").check_working(backup, restored)
 
 
 @pytest.mark.parametrize(("deployed", "holds"), [("/web", False), ("/same", True)])
