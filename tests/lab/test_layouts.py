@@ -119,8 +119,8 @@ START_FILES = {
 """Files of node1 with settings that are nowhere else."""
 
 
-TRUE_WARNINGS = {"daemon.not-at-boot"}
-"""What the daily check rightly warns of in some layouts."""
+TRUE_WARNINGS = {"daemon.not-at-boot", "backup.not-examined"}
+"""What the daily check rightly warns of in some layouts, and without a store."""
 
 
 @pytest.fixture(scope="module", params=FIRST_HOST)
@@ -190,7 +190,7 @@ def test_status_finds_all_well(workstation: Workstation) -> None:
 
 
 def test_the_rules_find_nothing_false(workstation: Workstation) -> None:
-    output = workstation.operate("rules", "operate", "cluster_check", "shop.yml", "--json")
+    output = workstation.operate("rules", "operate", "cluster_check", "shop.yml", "--json", statuses=(3,))
     findings = json.loads(output)["results"][0]["rows"]
     others = [item for item in findings if item["severity"] != "note"]  # healthy servers log errors too
     assert {item["id"] for item in others} <= TRUE_WARNINGS, others
@@ -365,7 +365,7 @@ def test_collect_has_the_logs_of_the_containers_but_not_their_variables(workstat
 @in_containers
 def test_the_daily_check_names_the_container_that_would_stay_down(workstation: Workstation, lab: Lab, ask: Ask) -> None:
     ask(lab.node("node3"), "docker update --restart no marathon")
-    output = workstation.operate("reboot", "operate", "cluster_check", "shop.yml", "--verbose")
+    output = workstation.operate("reboot", "operate", "cluster_check", "shop.yml", "--verbose", statuses=(3,))
     ask(lab.node("node3"), "docker update --restart always marathon")
     assert set(re.findall(r"⚠ (.*): a reboot would leave the daemon down", output)) == {"new: node3"}
     assert "marathon runs in the container marathon, with the restart policy no" in output
@@ -487,8 +487,10 @@ def test_each_offer_for_mysql_adds_one_thing(operator: Workstation, inspector: I
 @changeable
 def test_the_drills_kill_only_mysql(operator: Workstation, inspector: Inspector) -> None:
     before = inspector.inventory()
-    operator.apply_line("improvements.drills", True, "4-7")
+    journal = operator.apply_line("improvements.drills", True, "4-7", status=1)
+    outcomes = {event["chapter"]: event["outcome"] for event in journal.having("chapter_finished")}
+    assert outcomes == {"4": "ok", "5": "incomplete", "6": "ok", "7": "incomplete"}  # they lack an image's archive
     now = inspector.inventory()
     assert {app for app in now.tasks if now.tasks[app] != before.tasks[app]} == {"shop_db"}
     assert (now.rows, now.pids) == (before.rows, before.pids)
-    assert_idle(operator.record("verify", "verify", "shop.yml"))
+    assert_idle(operator.record("verify", "verify", operator.edited("undrilled", "improvements", drills=False)))
