@@ -243,7 +243,7 @@ def move(
     if not is_settled(site):
         request.getfixturevalue("rolled_out")
     directory = tmp_path_factory.mktemp("reach")
-    (directory / "export").mkdir()
+    Workstation(directory, {}, "").run("runbook init . && mkdir export")  # the guide runs the operation `app`
     with running_cluster(lab) as cluster, Marathon.of(site) as marathon, ExitStack() as cleanup:
         url = f"http://{site.having('marathon')[0].address}:{site.marathon.http_port}"
         variables = {"MARATHON": url, "no_proxy": "*"}
