@@ -220,7 +220,8 @@ def test_the_backup_is_proved(workstation: Workstation) -> None:
 def test_the_daily_check_finds_nothing_about_versions_or_software(
     workstation: Workstation, inspector: Inspector
 ) -> None:
-    output = workstation.operate("daily", "operate", "cluster_check", "shop.yml", "-p", "backups=store", "--json")
+    words = "operate", "cluster_check", "shop.yml", "-p", "backups=store", "--json"
+    output = workstation.operate("daily", *words, statuses=(0, 3))  # see TRUE_WARNINGS
     rows = [row for result in json.loads(output)["results"] if result["kind"] == "findings" for row in result["rows"]]
     output = "\n".join("{severity}: {subject}: {cause}: {evidence}".format_map(row) for row in rows)
     assert "software: the last backup is recent" in output
