@@ -34,7 +34,8 @@ def check_tasks_last(site: Site, definitions: Iterable[App]) -> None:
                 return CheckOutcome(True, f"no app has lost a task to a failure within {WATCH:.0f} s")
             causes = "\n".join(str(explain_app(marathon, name)) for name in dying)
         text = f"the new tasks of {', '.join(dying)} fail after their start\n{causes}"
-        return CheckOutcome(False, text, hint="correct or revert the app: Marathon keeps restarting it", final=True)
+        hint = "Marathon keeps restarting them: correct the app, or revert or retire it with `runbook operate app`"
+        return CheckOutcome(False, text, hint=hint, final=True)
 
     if names:
         check("the new tasks keep running", probe)
