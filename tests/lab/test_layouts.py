@@ -161,6 +161,14 @@ def backup(workstation: Workstation) -> Path:
     return workstation.record("backup", "backup", "make", "shop.yml", "--directory", "store", "--unencrypted")
 
 
+def assert_verified(workstation: Workstation, site: str, inspector: Inspector) -> None:
+    """Assert that a verify finds no drift. It is incomplete where a host cannot be compared."""
+    is_whole = inspector.layout.name not in NOT_COMPARED
+    record = workstation.record("verify", "verify", site, statuses=(0 if is_whole else 1,))
+    assert Journal.of(record).having("record_closed", outcome="ok" if is_whole else "incomplete")
+    assert_idle(record)
+
+
 def test_the_layout_has_tasks_rows_and_images(before: Inventory, inspector: Inspector, lab: Lab) -> None:
     assert {app: len(tasks) for app, tasks in before.tasks.items()} == {"shop_web": 3, "shop_worker": 3, "shop_db": 1}
     assert before.rows == ["1\tkettle", "2\tteapot", "3\tsaucer"]
@@ -242,7 +250,7 @@ def test_plan_verify_and_apply_leave_everything_as_it_is(
 ) -> None:
     traces = Traces.read(lab, ask)
     assert_idle(workstation.record("plan", "plan", "shop.yml"))
-    assert_idle(workstation.record("verify", "verify", "shop.yml"))
+    assert_verified(workstation, "shop.yml", inspector)
     assert_idle(workstation.record("apply", "apply", "shop.yml", "--yes"))
     assert Traces.read(lab, ask) == traces
     assert inspector.inventory() == before
@@ -284,7 +292,8 @@ def test_the_backup_has_the_installed_files_and_the_jobs(workstation: Workstatio
 
 @on_debian
 def test_verify_judges_the_daemons_of_systemd_only(unmarked: Workstation) -> None:
-    record = unmarked.record("verify", "rollout", "shop.yml", "--mode", "verify", "--chapters", "0-5", statuses=(0, 3))
+    record = unmarked.record("verify", "rollout", "shop.yml", "--mode", "verify", "--chapters", "0-5", statuses=(1,))
+    assert Journal.of(record).having("record_closed", outcome="incomplete")
     steps = Journal.of(record).steps()
     assert steps["node1", "rpm marathon"]["status"] == "ok"
     for daemon in ("zookeeper", "mesos-master", "mesos-slave", "docker"):
@@ -494,4 +503,4 @@ def test_the_drills_kill_only_mysql(operator: Workstation, inspector: Inspector)
     now = inspector.inventory()
     assert {app for app in now.tasks if now.tasks[app] != before.tasks[app]} == {"shop_db"}
     assert (now.rows, now.pids) == (before.rows, before.pids)
-    assert_idle(operator.record("verify", "verify", operator.edited("undrilled", "improvements", drills=False)))
+    assert_verified(operator, operator.edited("undrilled", "improvements", drills=False), inspector)
