@@ -13,7 +13,7 @@ from runbook.signing import keys, timestamps
 from runbook.signing.allowed_signers import AllowedSigners
 from runbook.signing.envelope import Envelope, EnvelopeSignature
 from runbook.signing.keys import SigningKey
-from runbook.site import settings
+lazy from runbook.site import settings
 
 
 def envelopes(statements: Mapping[str, bytes], note: Callable[[str], None]) -> dict[str, bytes]:
