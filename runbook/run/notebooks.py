@@ -62,8 +62,11 @@ class Notebook:
 
     @property
     def stays_open(self) -> bool:
-        """Whether the notebook shows a page that waits for a person."""
-        return any("stays-open" in cell.metadata.get("tags", []) for cell in self._load_node().cells)
+        """Whether the notebook shows a page that waits for a person.
+
+        It is not parsed: every operation asks this of all others, and a damaged one must not hinder it.
+        """
+        return b'"stays-open"' in self.path.read_bytes()
 
     @property
     def sections(self) -> tuple[str, ...]:
@@ -92,6 +95,7 @@ class Notebook:
         return self.path.is_file() and own.__name__.encode() in self.path.read_bytes()
 
     def _load_node(self) -> NotebookNode:
+        outline.read_document(self.path)  # papermill's errors name neither the file nor the line
         nb: NotebookNode = load_notebook_node(str(self.path))
         return nb
 

@@ -18,11 +18,14 @@ from typing import Any
 lazy from IPython.core.inputtransformer2 import TransformerManager
 
 from runbook._util.paths import may_import_from_here
-from runbook.errors import RunbookError
+from runbook.errors import ParameterError, RunbookError
 from runbook.run.cells.parameter_cells import INJECTED
 
 ATTRIBUTE = "section_number"
 """The attribute in which `@section` keeps the number of a method, or the function that returns it."""
+
+REPAIR = "resolve any merge conflict, or restore the file from git"
+"""The hint for a damaged notebook."""
 
 Methods = Mapping[str, Callable[[ast.Call], str | None]]
 """For each section of a chapter, by the name of its method, a function that returns the number of a call."""
@@ -68,9 +71,23 @@ def imports_of(notebook: Path) -> list[tuple[str, str, str]]:
     return [(node.module or "", alias.name, alias.asname or alias.name) for node in statements for alias in node.names]
 
 
+def read_document(notebook: Path) -> dict[str, Any]:
+    """Return the JSON of a notebook. Raises OSError, and ParameterError if the file is no notebook."""
+    try:
+        document = json.loads(notebook.read_text("utf-8"))
+    except ValueError as error:
+        line = getattr(error, "lineno", 0)
+        raise ParameterError.of(notebook, "", f"not a notebook: {error}", REPAIR, line=line) from None
+    if not isinstance(document, dict) or document.get("nbformat") != 4:
+        raise ParameterError.of(notebook, "", "not a notebook of format 4", "save it in JupyterLab", line=1)
+    if type(document.get("nbformat_minor")) is not int or not isinstance(document.get("cells"), list):
+        raise ParameterError.of(notebook, "", "not a notebook: it lacks `nbformat_minor` or `cells`", REPAIR, line=1)
+    return document
+
+
 def read_cells(notebook: Path, kind: str, tag: str = "") -> list[str]:
     """Return the source of each `code` or `markdown` cell, or of those with a tag. That of papermill is left out."""
-    cells = (cell for cell in json.loads(notebook.read_bytes())["cells"] if cell["cell_type"] == kind)
+    cells = (cell for cell in read_document(notebook)["cells"] if cell["cell_type"] == kind)
     tagged = (("".join(cell["source"]), cell.get("metadata", {}).get("tags", ())) for cell in cells)
     return [source for source, tags in tagged if INJECTED not in tags and (not tag or tag in tags)]
 

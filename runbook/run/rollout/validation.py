@@ -5,7 +5,6 @@ The modules of `own/` are imported. No cell is run, no secret is resolved, and n
 
 import ast
 import importlib
-import json
 import re
 import warnings
 from collections.abc import Iterator, Sequence
@@ -19,6 +18,7 @@ from IPython.core.inputtransformer2 import TransformerManager
 from runbook import own
 from runbook.engine.step import FactStep
 from runbook.errors import ParameterError, Problem
+from runbook.run.cells.outline import REPAIR, read_document
 from runbook.run.notebooks import ELSEWHERE, Notebook
 from runbook.run.rollout import own_code
 from runbook.run.workspace.layout import FILES
@@ -72,23 +72,20 @@ def _is_shipped_copy(path: Path, shipped: Path) -> bool:
 
 def _find_notebook_problems(path: Path) -> list[Problem]:
     """Return the problems of a notebook's format, or else those of its cells and parameters."""
-    hint = "resolve any merge conflict, or restore the file from git"
     try:
-        text = path.read_text("utf-8")
-        document = json.loads(text)
-    except (OSError, ValueError) as error:
-        return [Problem(path, getattr(error, "lineno", 0), "", f"not a notebook: {error}", hint)]
-    if not isinstance(document, dict) or document.get("nbformat") != 4:
-        return [Problem(path, 1, "", "not a notebook of format 4", "save it in JupyterLab")]
-    if type(document.get("nbformat_minor")) is not int or not isinstance(document.get("cells"), list):
-        return [Problem(path, 1, "", "not a notebook: it lacks `nbformat_minor` or `cells`", hint)]
+        document = read_document(path)
+    except OSError as error:
+        return [Problem(path, 0, "", f"not a notebook: {error}", REPAIR)]
+    except ParameterError as error:
+        return list(error.problems)
     # Jupyter and papermill accept cells with or without the ids of format 4.5.
     cells = [{k: v for k, v in x.items() if k != "id"} if isinstance(x, dict) else x for x in document["cells"]]
     if invalid := next(nbformat.validator.iter_validate(document | {"nbformat_minor": 4, "cells": cells}), None):
         place = "/".join(map(str, invalid.relative_path))
-        return [Problem(path, 1, place, f"not a valid notebook: {invalid.message[-200:]}", hint)]
+        return [Problem(path, 1, place, f"not a valid notebook: {invalid.message[-200:]}", REPAIR)]
     # Jupyter writes each line of a cell on a line of the file, below this key.
-    starts = [number for number, line in enumerate(text.split("\n"), 1) if line.startswith('   "source": ')]
+    lines = path.read_text("utf-8").split("\n")
+    starts = [number for number, line in enumerate(lines, 1) if line.startswith('   "source": ')]
     problems: list[Problem] = []
     imported: dict[str, Any] = {}
     for position, cell in enumerate(document["cells"]):

@@ -150,6 +150,16 @@ def test_wrong_usage(command: str, message: str) -> None:
     assert message in run(command, 2).stderr
 
 
+@pytest.mark.usefixtures("survey")
+@pytest.mark.parametrize("text", ["{\n<<<<<<< HEAD\n", "", "[]"])
+def test_a_damaged_notebook_is_named_and_hinders_no_other_operation(text: str) -> None:
+    for name in ("operations/damaged.ipynb", "20_damaged.ipynb"):
+        Path("notebooks", name).write_text(text)
+    for command in (f"operate damaged {SITE}", "operate", f"plan {SITE} --chapters 20"):
+        assert re.search(r"damaged\.ipynb:\d: not a notebook", run(command, 2).stderr)
+    assert "-p note" in run("operate survey --help").stdout
+
+
 def test_required_text_is_not_given_by_the_empty_default_of_a_notebook() -> None:
     class Arguments(OperationArguments):
         archive: str
