@@ -118,6 +118,7 @@ def test_a_new_apply_ends_a_change_that_stopped_at_some_points(chapter: str, val
 
 @pytest.mark.long(part="sweep")
 @pytest.mark.timeout(1800)
+@pytest.mark.filterwarnings("ignore:This process .* is multi-threaded")  # the lab's clients wait; no child uses them
 @pytest.mark.parametrize("value", VALUES)
 @pytest.mark.parametrize("chapter", DAEMONS)
 def test_a_new_apply_ends_a_change_that_stopped_anywhere(chapter: str, value: str) -> None:
