@@ -66,7 +66,8 @@ class Terminal:
 
     def daily_check(self) -> Screen:
         """Run the check, with the previous one in this directory as that of yesterday."""
-        options = ("--mode", "verify", "-p", "baseline_hours=0")
+        # The disk of the nodes is that of this machine, which others fill.
+        options = ("--mode", "verify", "-p", "baseline_hours=0", "-p", "disk_days=0")
         return self._run("runbook", "operate", "cluster_check", str(self.site_file), *options)
 
     def enter(self, command: str) -> Screen:
