@@ -500,7 +500,7 @@ def test_a_rerun_lifts_the_block_from_a_whole_state(
     backup, before = saved(part, tmp_path), zookeeper.exists("/marathon/state")
     unit.is_blocked = True
     plan = part.plan(backup)
-    assert (len(plan.feasible), plan.requests, part.preconditions(backup, plan)) == (1, (), ())
+    assert (len(plan.feasible), plan.requests, list(part.preconditions(backup, plan))) == (1, (), [])
     part.restore(backup, plan)
     assert (unit.is_blocked, zookeeper.exists("/marathon/state")) == (False, before)
 
