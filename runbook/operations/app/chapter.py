@@ -20,9 +20,8 @@ from runbook.operations.operation import Operation
 from runbook.records.conclusion import Conclusion
 from runbook.run.chapter import section
 from runbook.services.marathon.apps.completeness import app_state, task_counts
-from runbook.services.marathon.apps.lasting import check_tasks_last
 from runbook.services.marathon.apps.listing import AppListing
-from runbook.services.marathon.apps.own_apps import NAMED, AppRollout
+from runbook.services.marathon.apps.own_apps import NAMED, AppRollout, check_tasks_last
 from runbook.services.marathon.apps.steps import remove_unused_secrets
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.normal_form import app_id

@@ -14,7 +14,7 @@ from runbook.engine.choices import Choices
 from runbook.engine.results import ApplyResult
 from runbook.errors import CheckFailed, GateRefused, ParameterError, StepFailed
 from runbook.records import journal
-from runbook.services.marathon.apps import lasting
+from runbook.services.marathon.apps import own_apps
 from tests.support.doubles.marathon import FakeMarathon, marathon_site, parameters
 from tests.support.samples.capacity import capacity_of
 from tests.support.samples.marathon_answers import VERSION, fail_task, in_11
@@ -94,7 +94,7 @@ def fail_while_watched(web: OneApp, monkeypatch: pytest.MonkeyPatch, **failure: 
         fail_task(web.fake.apps["/web"], **failure)
         read()
 
-    monkeypatch.setattr(lasting, "poll", read_twice)
+    monkeypatch.setattr(own_apps, "poll", read_twice)
 
 
 @pytest.mark.parametrize("replaced", [False, True])
@@ -135,7 +135,7 @@ def test_a_failure_of_the_former_definition_or_of_long_ago_does_not_count(
         read()
 
     web.has(WEB)
-    monkeypatch.setattr(lasting, "poll", read_without_a_task)
+    monkeypatch.setattr(own_apps, "poll", read_without_a_task)
     web.open("deploy", {"web": {**WEB, "cmd": "serve 3"}}, approve_all=True).change()
     last = web.recorded("check")[-1]
     assert (last["name"], last["holds"]) == ("the new tasks keep running", True)

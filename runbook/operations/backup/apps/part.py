@@ -44,8 +44,7 @@ from runbook.secrets import mask
 from runbook.services.common.host_data import host_data, is_host_access, read_paths
 from runbook.services.marathon.apps.completeness import is_complete, with_known_health
 from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp
-from runbook.services.marathon.apps.lasting import check_tasks_last, may_be_dying
-from runbook.services.marathon.apps.own_apps import NAMED, dependency_runs
+from runbook.services.marathon.apps.own_apps import NAMED, check_tasks_last, dependency_runs, may_be_dying
 from runbook.services.marathon.apps.shared_data import DataWriters
 from runbook.services.marathon.apps.steps import require_secret_files
 from runbook.services.marathon.client import Json, Marathon

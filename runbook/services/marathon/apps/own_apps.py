@@ -4,11 +4,13 @@ One listing shows which apps differ. Only those are read again, just before they
 of its own, so that its gate, its result and its failure concern that app alone.
 """
 
-from collections.abc import Iterable, Sequence
+import time
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from runbook._util.concurrency import poll
 from runbook._util.wording import first, plural
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition, check
@@ -20,6 +22,7 @@ from runbook.run.resuming.scope import Scope
 from runbook.secrets import reveal
 from runbook.services.marathon.apps.completeness import (
     app_state,
+    has_just_failed,
     is_complete,
     is_rolled_out,
     task_counts,
@@ -27,8 +30,8 @@ from runbook.services.marathon.apps.completeness import (
 )
 from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.apps.deployments import DeployedApp, only_scales
+from runbook.services.marathon.apps.diagnose import explain_app
 from runbook.services.marathon.apps.fit import slaves_of
-from runbook.services.marathon.apps.lasting import check_tasks_last, may_be_dying
 from runbook.services.marathon.apps.listing import AppListing
 from runbook.services.marathon.apps.next_start import require_image_at_start
 from runbook.services.marathon.apps.replacing import record_start, with_deployments
@@ -38,7 +41,7 @@ from runbook.services.marathon.apps.steps import list_outdated_tasks, remove_unu
 from runbook.services.marathon.apps.validity import require_free_id
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.definitions import TASKS, App, AppDifference, app_of
-from runbook.services.marathon.model import MarathonApp
+from runbook.services.marathon.model import MarathonApp, seconds
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import apps_table
 from runbook.site import Site
@@ -47,6 +50,8 @@ from runbook.steps import api
 
 NAMED = 20
 """Maximum number of apps that a line names."""
+WATCH = 3.0
+"""Seconds for which the tasks of an app without health checks are watched."""
 _OF_ONE_APP = (ApplyFailed, CheckFailed, GateRefused, ServiceError, StepFailed)
 """Errors after which other apps continue. A lost lock, or a journal that cannot be written, ends all."""
 
@@ -282,6 +287,57 @@ class AppRollout:
         return kind(
             "\n".join(lines), "then repeat this command; apps that are up to date are left alone", result=result
         )
+
+
+def check_tasks_last(site: Site, definitions: Iterable[App]) -> None:
+    """Watch those of these apps that have tasks but no health check, and record the check. Raises CheckFailed.
+
+    Mesos 0.28 reports a task as running once its process has started, even if the command then ends at once. For an app
+    without health checks, Marathon 1.1.1 ends the deployment at that report.
+    """
+    names = {app_id(app["id"]) for app in definitions if app.get("instances") != 0 and not app.get("healthChecks")}
+
+    def probe() -> CheckOutcome:
+        with Marathon.of(site) as marathon:
+            if not (dying := _watch_apps(marathon, names)):
+                return CheckOutcome(True, f"no app has lost a task to a failure within {WATCH:.0f} s")
+            causes = "\n".join(str(explain_app(marathon, name)) for name in dying)
+        text = f"the new tasks of {', '.join(dying)} fail after their start\n{causes}"
+        hint = "Marathon keeps restarting them: correct the app, or revert or retire it with `runbook operate app`"
+        return CheckOutcome(False, text, hint=hint, final=True)
+
+    if names:
+        check("the new tasks keep running", probe)
+
+
+def may_be_dying(listed: App) -> bool:
+    """Return whether a task of an app's present definition has just failed. The app may run between two failures."""
+    return _find_failed_task(listed) is not None and has_just_failed(listed, time.time())
+
+
+def _watch_apps(marathon: Marathon, names: Collection[str]) -> list[str]:
+    """Return those of the apps whose task fails within `WATCH`, or that still lack one that has just failed."""
+    failed_before: dict[str, str | None] = {}
+    dying: set[str] = set()
+
+    def have_all_died() -> bool:
+        for app in (app for app in marathon.apps_with_tasks() if app["id"] in names):
+            failed = _find_failed_task(app)
+            before = failed_before.setdefault(app["id"], failed)
+            if failed not in (None, before) or (may_be_dying(app) and not is_complete(app)):
+                dying.add(app["id"])
+        return len(dying) == len(names)
+
+    poll(have_all_died, seconds=WATCH)
+    return sorted(dying)
+
+
+def _find_failed_task(listed: App) -> str | None:
+    """Return the id of an app's last failed task, if that had the present definition."""
+    app, failure = MarathonApp.of(listed), listed.get("lastTaskFailure") or {}
+    version = seconds(failure.get("version"))
+    is_present = version is not None and version >= (seconds(app.changed_at or app.version) or 0.0)
+    return failure["taskId"] if is_present else None
 
 
 def undeclared(site: Site, apps: Iterable[str]) -> list[str]:
