@@ -207,7 +207,8 @@ class Judge:
     def _judge_settings(self, action: str, host: str, what: str) -> None:
         """No daemon runs on another znode than the others, and none would be lost to them after its next crash."""
         files = self.cluster.hosts[host].files if host in self.cluster.hosts else {}
-        znodes = self.cluster.znodes_in_use() | ({znode_in(files)} if URL in what else set())
+        is_read = URL in files or any(host in self.cluster.running(daemon) for daemon in (MASTER, SLAVE))
+        znodes = self.cluster.znodes_in_use() | ({znode_in(files)} if URL in what and is_read else set())
         require(len(znodes) <= 1, "settings", f"{action} divides the cluster between {sorted(znodes)}")
         require(not (IP in files and IP_COMMAND in files), "settings", f"{action} keeps its master from starting")
 

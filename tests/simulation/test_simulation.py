@@ -42,6 +42,12 @@ SCENARIOS = {
 DEAR = ("2", "3", "23")
 """The subjects whose scenarios take longest. `123` has their chapters too."""
 FOUND = {
+    "a rollback may remove the address of the masters from a new member without Mesos": (
+        Setup("members", Parameters(zookeepers="12345", masters="12345")),
+        Edit("zookeepers", "13456"),
+        Incident("cut", "node5", MASTER),
+        Command("change_members"),
+    ),
     "a member that came back late does not go before one that is stopped": (
         Setup("1", Parameters(), bare=True),
         Edit("sync_limit", 6),
