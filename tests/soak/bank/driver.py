@@ -31,6 +31,8 @@ class Driver:
         self._host, self._checkout, self._directory, self._played = host, checkout, directory, played
         self._store = directory / "backups"
         self._clients = Clients(host)
+        # Up to 0.8.0, which lacks this package, the options for the store had other names.
+        self._to, self._from = ("--directory",) * 2 if (checkout / "runbook/run").is_dir() else ("--to", "--from")
         directory.mkdir(parents=True)
         (directory / "notebooks").symlink_to(checkout / "notebooks")
 
@@ -46,12 +48,12 @@ class Driver:
 
     def _back_up(self, visits: tuple[Visit, ...]) -> Saved | None:
         """Return the new backup, if it is complete."""
-        words = ["backup", "make", str(self._host.site), "--directory", self._store.name, "--unencrypted"]
+        words = ["backup", "make", str(self._host.site), self._to, self._store.name, "--unencrypted"]
         run = self._run([*words, "--only", "database"], visits)
         return next((saved for saved in run.made if saved.complete), None)
 
     def _restore(self, source: Saved, restore: Restore) -> Run:
-        words = ["restore", str(self._host.site), "--directory", self._store.name, "--backup", source.name]
+        words = ["restore", str(self._host.site), self._from, self._store.name, "--backup", source.name]
         if restore.tables:
             words += ["--tables", ",".join(f"bank.{table}" for table in restore.tables)]
         else:
