@@ -130,11 +130,14 @@ def _conclude(directory: Path) -> int:
 
 def _export(commit: str, directory: Path) -> None:
     """Write the product of a commit into a directory."""
-    command = ["git", "archive", commit, "runbook", "notebooks"]
+    command = ["git", "archive", commit]
     archive = subprocess.run(command, cwd=CHECKOUT, capture_output=True)
     if archive.returncode:
         raise click.ClickException(f"--defects needs a clone with commit {commit}: {archive.stderr.decode().strip()}")
     subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
+    # Its entry points for papermill and Jupyter must hide those of the installed package.
+    options = ["-q", "--no-deps", "--no-build-isolation", "--ignore-requires-python", "--upgrade"]
+    subprocess.run([sys.executable, "-m", "pip", "install", *options, "--target", directory, directory], check=True)
 
 
 def _misses(defect: str, target: host.Host, checkout: Path, directory: Path, seen: Observations) -> bool:
