@@ -108,7 +108,9 @@ class Http:
         if method != "GET":
             service = "marathon" if daemon == "marathon" else "mesos"
             subjects = self._list_subjects(path, body)
-            are_tests = [self.receive(Write(service, subject, f"{method} {path}")) for subject in subjects]
+            addresses = {name: host.address for name, host in self.cluster.hosts.items()}
+            writes = (Write(service, subject, f"{method} {path}", addresses.get(subject)) for subject in subjects)
+            are_tests = [self.receive(write) for write in writes]
             if are_tests and all(are_tests):
                 self.acting = lambda service, what: nullcontext()  # a test is no change
         if daemon == MASTER:

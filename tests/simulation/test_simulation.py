@@ -42,6 +42,14 @@ SCENARIOS = {
 DEAR = ("2", "3", "23")
 """The subjects whose scenarios take longest. `123` has their chapters too."""
 FOUND = {
+    "the plan of a restore names a machine in maintenance by its address": (
+        Setup("backup", Parameters(marathons="1")),
+        Incident("schedule", "node1", number=2),
+        Command("backup"),
+        Incident("schedule", "node1"),
+        Command("restore", mode="plan"),
+        Command("restore", approval="--plan"),
+    ),
     "a rollback may remove the address of the masters from a new member without Mesos": (
         Setup("members", Parameters(zookeepers="12345", masters="12345")),
         Edit("zookeepers", "13456"),

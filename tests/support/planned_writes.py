@@ -18,11 +18,12 @@ _BOOKKEEPING = re.compile(r"/runbook|/runbook/records(/.*)?")
 @dataclass(frozen=True)
 class Write:
     """A writing `request` that a `service` has received about a `subject`: an app, task, host, role, znode, table or
-    repository."""
+    repository. A plan may also name a host by its `address`."""
 
     service: str
     subject: str
     request: str
+    address: str | None = None
 
     def __str__(self) -> str:
         return f"'{self.request}' about {self.subject}, which {self.service} received"
@@ -39,9 +40,9 @@ class Write:
         return any(re.search(rf"(?<![\w.-]){re.escape(name)}(?![\w/-])", text) for name in self._list_names())
 
     def _list_names(self) -> list[str]:
-        """Return the subject; for a znode, also those above it."""
+        """Return the subject and its address; for a znode, also those above it."""
         if self.service != "zookeeper":
-            return [self.subject]
+            return [self.subject, self.address] if self.address else [self.subject]
         parts = self.subject.split("/")
         return ["/".join(parts[:count]) for count in range(2, len(parts) + 1)]
 
