@@ -107,7 +107,7 @@ class HistoryJudge:
             if (process := after[name].process) and process is not before[name].process:
                 self._starters[process.pid] = run.record
             if run.crashed or _is_held_up(run, name, before, after):
-                if process and _is_half_rolled_back(self._list_changes(run, name)):
+                if process and self._is_half_rolled_back(run, name, before[name], after[name]):
                     self._half_rolled_back.add(process.pid)
             elif not (succeeded or run.command.no_rollback):
                 self._judge_process(run, name, before[name], after[name])
@@ -124,6 +124,21 @@ class HistoryJudge:
         texts = [str(run.error), *(entry["text"] for entry in run.judge.entries if entry["event"] == "note")]
         is_reported = any(f"{path}: the daemon never ran with the former file" in text for text in texts)
         return (process.pid, path) in self._edited_under and is_reported
+
+    def _is_half_rolled_back(self, run: Run, name: str, before: HostState, after: HostState) -> bool:
+        """Return whether a file on a host was rolled back after a start with it, and no further start has followed.
+
+        That start is one of the record, or another person's between two of its attempts.
+        """
+        changes = self._list_changes(run, name)
+        starts = [position for position, label in enumerate(changes) if "service " in label]
+        if starts:
+            return any(label.startswith(_ROLLBACK) for label in changes[starts[-1] + 1 :])
+        return any(
+            setting.read(before.files) == setting.read(after.process.files) != setting.read(after.files)
+            for setting in self._settings
+            if _ROLLBACK + setting.path in changes
+        )
 
     def _list_changes(self, run: Run, name: str) -> list[str]:
         """Return the labels of the changes on a host, by all attempts of a record."""
@@ -265,12 +280,6 @@ def _has_reset(changes: Sequence[str]) -> bool:
 def _is_rolled_back(changes: Sequence[str]) -> bool:
     """Return whether the last start on a host was that of a rollback."""
     return next((label.startswith(_ROLLBACK) for label in reversed(changes) if "service " in label), False)
-
-
-def _is_half_rolled_back(changes: Sequence[str]) -> bool:
-    """Return whether a file on a host was rolled back after a start, and no further start has followed."""
-    starts = [position for position, label in enumerate(changes) if "service " in label]
-    return bool(starts) and any(label.startswith(_ROLLBACK) for label in changes[starts[-1] + 1 :])
 
 
 def _undoes(label: str, own: Sequence[str]) -> bool:
