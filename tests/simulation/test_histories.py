@@ -62,6 +62,45 @@ def test_deleting_the_line_of_a_value_that_was_not_rolled_back_repairs_the_host(
     assert _read_files(history, "maxClientCnxns") == [None] * 3
 
 
+@pytest.mark.parametrize("changes", [1, 2], ids=["written", "restarted"])
+@pytest.mark.parametrize(
+    ("setting", "number", "left"),
+    [("syncLimit", 7, "9"), ("maxClientCnxns", 7, "9"), ("maxClientCnxns", 8, "8")],
+    ids=["another line", "back to the confirmed value", "to a value of their own"],
+)
+def test_a_deleted_line_returns_after_a_killed_apply_and_an_edit(changes, setting, number, left) -> None:
+    history = _play(
+        "1",
+        HandEdit("node1", "maxClientCnxns", 9),
+        Incident("restart", "node1", ZOOKEEPER),
+        *([Edit("connections", 7), Command()] if setting == "maxClientCnxns" else []),
+        Edit("connections", 6),
+        Command(crash_after=changes, hosts="1"),
+        Edit("connections", 0),
+        HandEdit("node1", setting, number),
+    )
+    assert history.run(Command())
+    assert _read_files(history, "maxClientCnxns") == [left, None, None]
+
+
+def test_a_rollback_that_is_held_up_after_a_start_by_hand_is_completed_once_the_quorum_is_known() -> None:
+    history = _play(
+        "2",
+        Edit("offer_timeout", 8),
+        Command(),
+        Edit("offer_timeout", 0),
+        Command(crash_after=1),
+        HandEdit("node2", "cluster", 7),
+        Incident("restart", "node2", MASTER),
+        Incident("cut", "node1", MASTER),
+        Command(again="resume"),
+        Command(),
+        Incident("reconnect"),
+    )
+    assert history.run(Command())
+    assert _read_files(history, "offer_timeout") == [None] * 3
+
+
 def test_a_refused_apply_also_takes_back_the_write_of_a_killed_one_below_its_own() -> None:
     history = _play(
         "1",

@@ -33,7 +33,7 @@ UNREAD_WRITES = 200
 class FormerSetting:
     """A declared setting that `record` has written, and its value before the first such write. None: it is not set.
 
-    written: the last value, as the only element. Format 1 has all values so far.
+    written: the last value; several if the file may have any of them (`with_settings_of`, and format 1).
     is_returning: the write brings the former value back, so its confirmation ends the entry.
     was_in_force: False if the daemon may never have run with the former value. Such a drift is not reverted to.
     """
@@ -245,6 +245,20 @@ class HostUndo:
                 staying = {name: setting for name, setting in merged.items() if not setting.is_returning}
                 state = state.with_replaced({label: staying})
         return state
+
+    def with_settings_of(self, writes: Iterable[UnprovedWrite]) -> HostUndo:
+        """Return the state with the former settings of these writes in `replaced`. Someone has edited their files.
+
+        The edit may have kept a written value, or brought back the confirmed one, so an entry holds for both.
+        """
+        replaced = {label: dict(settings) for label, settings in self.replaced.items()}
+        for label, settings in (item for write in writes for item in write.settings.items()):
+            known = replaced.setdefault(label, {})
+            for name, setting in settings.items():
+                if not setting.is_returning:
+                    earlier = known[name].written if name in known else ()
+                    known[name] = replace(setting, written=(*earlier, *setting.written))
+        return self.with_replaced(replaced)
 
     def with_replaced(self, settings: Mapping[str, dict[str, FormerSetting]]) -> HostUndo:
         """Return the state in which these daemons have these former settings. An empty mapping removes the daemon."""

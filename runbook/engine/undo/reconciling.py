@@ -52,11 +52,14 @@ def read_loaded(state: HostUndo, label: str, daemon: DaemonReading, facts: HostF
 def reconcile(state: HostUndo, observed: Observation, *, is_healthy: bool) -> HostUndo:
     """Return what still holds of `state` for one daemon. `is_healthy` is False if its health is unknown.
 
-    - A write that someone has replaced is forgotten.
+    - A write that someone has replaced is forgotten. Its former settings stay: the edit may concern another line.
     - A write with which a healthy process has started is confirmed. Later writes wait for that process.
     - A process that has started and is not known to be healthy stays to be judged.
     """
-    state = state.without_files(_find_replaced(state, observed))
+    replaced = set(_find_replaced(state, observed))
+    edited = {file for file in replaced if observed.traces[file].after}  # the others were never written
+    state = state.with_settings_of(write for write in state.writes if edited >= set(write.files))
+    state = state.without_files(replaced)
     restart, now = state.restart_by(observed.label), observed.daemon
     if not now.instance or (restart and restart.former.instance == now.instance):
         return state
