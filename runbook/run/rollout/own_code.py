@@ -11,8 +11,6 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
-from nbformat import ValidationError
-
 from runbook import own
 from runbook.errors import ParameterError, Problem
 from runbook.run.notebooks import Notebook
@@ -89,19 +87,27 @@ def find_problems(sites: Iterable[Site], notebooks: Path) -> set[Problem]:
             problems.update(error.problems)
     chapters = []
     for path in (*notebooks.glob("[0-9][0-9]_*.ipynb"), *notebooks.glob("operations/[!.]*.ipynb")):
+        if path.match("changed-*") or not _has_own_code(Notebook(path)):
+            continue
         try:
-            if not path.match("changed-*") and (kind := chapter_of(Notebook(path))) and path.parent == notebooks:
+            if (kind := chapter_of(Notebook(path))) and path.parent == notebooks:
                 chapters.append(kind)
         except ParameterError as error:
             problems.update(error.problems)
-        except OSError, ValueError, LookupError, TypeError, AttributeError, ValidationError:
-            continue  # the notebook itself is damaged, which `validation` reports
     for site in sites:
         for kind in kinds:
             will_run = kind in chapters and not site.lacking(kind.number, kind.needs)
             problems.update(_find_section_problems(site, kind, only_given=not will_run))
         problems.update(_find_undeclared_sections(site, directory, kinds))
     return problems
+
+
+def _has_own_code(notebook: Notebook) -> bool:
+    """Return whether a notebook imports from `own/`; False for a damaged one, which only `validation` reports."""
+    try:
+        return notebook.uses_own and bool(notebook.imports)
+    except ParameterError, OSError, ValueError, LookupError, TypeError, AttributeError:
+        return False
 
 
 def _find_section_problems(site: Site, kind: type, *, only_given: bool = False) -> Iterator[Problem]:

@@ -11,6 +11,7 @@ from click.testing import CliRunner
 
 from runbook import chapters, own
 from runbook.cli import main
+from runbook.run.rollout import own_code
 from tests.support.paths import CHECKOUT
 
 SITE = """\
@@ -107,6 +108,7 @@ def test_a_damaged_notebook_is_one_problem(text: str) -> None:
     output = run(2)
     assert output.startswith("notebooks/21_bad.ipynb:")
     assert "\n1 problem: " in output
+    assert not own_code.find_problems([], Path("notebooks")), "it must not keep `check` from the hosts"
 
 
 def test_all_problems_are_reported_together() -> None:
