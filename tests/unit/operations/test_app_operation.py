@@ -119,6 +119,16 @@ def test_a_rerun_between_two_failures_fails_too(web: OneApp, monkeypatch: pytest
     assert [step["status"] for step in web.recorded("step")] == ["ok"]
 
 
+def test_an_app_that_is_deleted_while_watched_fails_the_run(web: OneApp, monkeypatch: pytest.MonkeyPatch) -> None:
+    def read_without_the_app(read: Callable[[], bool], **_: float) -> None:
+        del web.fake.apps["/web"]
+        read()
+
+    monkeypatch.setattr(own_apps, "poll", read_without_the_app)
+    with pytest.raises(CheckFailed, match="Marathon no longer lists /web"):
+        web.open("deploy", {"web": WEB}).change()
+
+
 def test_an_unchanged_app_is_not_watched_for_an_old_failure(web: OneApp) -> None:
     web.has(WEB)
     fail_task(web.fake.apps["/web"], replaced=True, timestamp=VERSION)

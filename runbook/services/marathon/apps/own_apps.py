@@ -299,7 +299,13 @@ def check_tasks_last(site: Site, definitions: Iterable[App]) -> None:
 
     def probe() -> CheckOutcome:
         with Marathon.of(site) as marathon:
-            if not (dying := _watch_apps(marathon, names)):
+            dying, missing = _watch_apps(marathon, names)
+            if missing:
+                text = f"Marathon no longer lists {', '.join(missing)}"
+                return CheckOutcome(
+                    False, text, hint="find out who has deleted it, then repeat this command", final=True
+                )
+            if not dying:
                 return CheckOutcome(True, f"no app has lost a task to a failure within {WATCH:.0f} s")
             causes = "\n".join(str(explain_app(marathon, name)) for name in dying)
         text = f"the new tasks of {', '.join(dying)} fail after their start\n{causes}"
@@ -315,13 +321,19 @@ def may_be_dying(listed: App) -> bool:
     return _find_failed_task(listed) is not None and has_just_failed(listed, time.time())
 
 
-def _watch_apps(marathon: Marathon, names: Collection[str]) -> list[str]:
-    """Return those of the apps whose task fails within `WATCH`, or that still lack one that has just failed."""
+def _watch_apps(marathon: Marathon, names: Collection[str]) -> tuple[list[str], list[str]]:
+    """Return the dying apps among these, and those that the last listing lacks.
+
+    An app is dying if a task fails within `WATCH`, or if it still lacks one that has just failed.
+    """
     failed_before: dict[str, str | None] = {}
+    listed: dict[str, App] = {}
     dying: set[str] = set()
 
     def have_all_died() -> bool:
-        for app in (app for app in marathon.apps_with_tasks() if app["id"] in names):
+        nonlocal listed
+        listed = {app["id"]: app for app in marathon.apps_with_tasks() if app["id"] in names}
+        for app in listed.values():
             failed = _find_failed_task(app)
             before = failed_before.setdefault(app["id"], failed)
             if failed not in (None, before) or (may_be_dying(app) and not is_complete(app)):
@@ -329,7 +341,7 @@ def _watch_apps(marathon: Marathon, names: Collection[str]) -> list[str]:
         return len(dying) == len(names)
 
     poll(have_all_died, seconds=WATCH)
-    return sorted(dying)
+    return sorted(dying), sorted(set(names) - listed.keys())
 
 
 def _find_failed_task(listed: App) -> str | None:
