@@ -229,8 +229,10 @@ def test_the_daily_check_finds_nothing_about_versions_or_software(
     workstation: Workstation, inspector: Inspector
 ) -> None:
     words = "operate", "cluster_check", "shop.yml", "-p", "backups=store", "--json"
-    output = workstation.operate("daily", *words, statuses=(0, 3))  # see TRUE_WARNINGS
+    output = workstation.operate("daily", *words, statuses=(0, 3))
     rows = [row for result in json.loads(output)["results"] if result["kind"] == "findings" for row in result["rows"]]
+    alarms = [row for row in rows if row["severity"] in ("warning", "problem", "unknown")]
+    assert {row["id"] for row in alarms} <= TRUE_WARNINGS, alarms
     output = "\n".join("{severity}: {subject}: {cause}: {evidence}".format_map(row) for row in rows)
     assert "software: the last backup is recent" in output
     assert "problem:" not in output
