@@ -1,6 +1,7 @@
 """`runbook record`: verify, sign, close and restore records. `reading` has the other commands of the group."""
 
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 
 import click
@@ -9,6 +10,7 @@ from runbook.cli import completion
 from runbook.cli.common import DIRECTORY, FILE, close_dead, echo, json_option, print_json, record_path
 from runbook.cli.path_types import SIGNING_KEY
 from runbook.cli.reading import READING
+lazy from runbook._util.forking import compute_in_processes
 lazy from runbook._util.paths import upwards
 lazy from runbook._util.stdio import print_note
 lazy from runbook.records import record as records
@@ -65,7 +67,7 @@ def record_verify(
         echo(f"not verified here: the records of fleet runs; name {path / 'sites' / 'SITE'} for those", err=True)
     chain = chain_in(path) if record_directories else None
     results = [verify(path)] if records.is_record(path) or not record_directories else []
-    results += [verify(directory, chain) for directory in record_directories]
+    results += compute_in_processes(partial(verify, chain=chain), record_directories)
     good = all(result.ok for result in results)
     rows = []
     for result in results:
