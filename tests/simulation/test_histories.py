@@ -83,6 +83,31 @@ def test_a_deleted_line_returns_after_a_killed_apply_and_an_edit(changes, settin
     assert _read_files(history, "maxClientCnxns") == [left, None, None]
 
 
+@pytest.mark.parametrize(("kept", "theirs"), [(6, 7), (7, 6)])
+def test_of_two_written_values_only_the_one_that_an_edit_has_kept_is_reverted(kept: int, theirs: int) -> None:
+    history = _play(
+        "1",
+        *(Edit("connections", 7), Command(), Edit("connections", 6), Command(crash_after=1)),
+        HandEdit("node1", "autopurge.purgeInterval", 8) if kept == 6 else HandEdit("node1", "maxClientCnxns", 7),
+        *(Edit("connections", kept), Command()),
+        *(HandEdit("node1", "maxClientCnxns", theirs), Incident("restart", "node1", ZOOKEEPER)),
+        *(Edit("connections", 0), Command()),
+    )
+    assert _read_files(history, "maxClientCnxns") == [str(theirs), None, None]
+
+
+def test_a_withdrawn_write_does_not_return_to_a_value_that_was_edited_away() -> None:
+    history = _play(
+        "1",
+        HandEdit("node1", "maxClientCnxns", 9),
+        *(Edit("connections", 7), Command(), Edit("connections", 6), Command(crash_after=1)),
+        HandEdit("node1", "maxClientCnxns", 7),
+        *(Edit("connections", 7), Command(), Edit("connections", 8), Command(crash_after=1)),
+        *(Edit("connections", 0), Command()),
+    )
+    assert _read_files(history, "maxClientCnxns")[0] == "7"
+
+
 def test_a_rollback_that_is_held_up_after_a_start_by_hand_is_completed_once_the_quorum_is_known() -> None:
     history = _play(
         "2",
@@ -90,13 +115,14 @@ def test_a_rollback_that_is_held_up_after_a_start_by_hand_is_completed_once_the_
         Command(),
         Edit("offer_timeout", 0),
         Command(crash_after=1),
-        HandEdit("node2", "cluster", 7),
-        Incident("restart", "node2", MASTER),
-        Incident("cut", "node1", MASTER),
+        HandEdit("node1", "cluster", 7),
+        Incident("restart", "node1", MASTER),
+        Incident("cut", "node2", MASTER),
         Command(again="resume"),
-        Command(),
-        Incident("reconnect"),
     )
+    assert "node1: the rollback failed" in str(history.runs[-1].error)
+    assert not history.run(Command())
+    history.play(Incident("reconnect"))
     assert history.run(Command())
     assert _read_files(history, "offer_timeout") == [None] * 3
 

@@ -249,7 +249,8 @@ class HostUndo:
     def with_settings_of(self, writes: Iterable[UnprovedWrite]) -> HostUndo:
         """Return the state with the former settings of these writes in `replaced`. Someone has edited their files.
 
-        The edit may have kept a written value, or brought back the confirmed one, so an entry holds for both.
+        The edit may have kept a written value, or brought back the confirmed one, so an entry has both, until an
+        apply sees which one the host has (`reverting.py`).
         """
         replaced = {label: dict(settings) for label, settings in self.replaced.items()}
         for label, settings in (item for write in writes for item in write.settings.items()):
