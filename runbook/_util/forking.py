@@ -19,11 +19,19 @@ def compute_in_processes[T, R](function: Callable[[T], R], items: Sequence[T]) -
     workers = min(os.process_cpu_count() or 1, len(items) // SHARE)
     if workers < 2 or threading.active_count() > 1:
         return list(map(function, items))
-    pool = ProcessPoolExecutor(workers, multiprocessing.get_context("fork"), _bind_to_parent)
     try:
-        return list(pool.map(function, items, chunksize=SHARE))
-    finally:
-        pool.shutdown(cancel_futures=True)
+        return _compute_in_pool(function, items, workers)
+    except OSError:  # a limit on processes, or no /dev/shm
+        return list(map(function, items))
+
+
+def _compute_in_pool[T, R](function: Callable[[T], R], items: Sequence[T], workers: int) -> list[R]:
+    with ProcessPoolExecutor(workers, multiprocessing.get_context("fork"), _bind_to_parent) as pool:
+        try:
+            return list(pool.map(function, items, chunksize=SHARE))
+        except BaseException:
+            pool.kill_workers()  # its exit would wait for the remaining items
+            raise
 
 
 def _bind_to_parent() -> None:

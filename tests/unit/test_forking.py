@@ -14,6 +14,16 @@ from runbook.records.record import REPORT
 from tests.support.samples.records import small
 
 TWO_PROCESSORS = "import os; os.process_cpu_count = lambda: 2\n"
+ONE_FORK = """
+from runbook._util.forking import compute_in_processes
+
+def refuse():
+    raise BlockingIOError
+
+forks = iter([os.fork, refuse])
+os.fork = lambda: next(forks)()
+print(sum(compute_in_processes(abs, range(100))))
+"""
 WAITING = """
 import os, signal, time
 from runbook._util.forking import compute_in_processes
@@ -37,6 +47,11 @@ def test_many_records_get_their_verdicts_in_order(tmp_path):
     expected = [f"{directory}: intact, unsigned" for directory in directories]
     expected[-2:-1] = [f"{directories[-2]}: modified", f"  {directories[-2] / REPORT}: modified"]
     assert (done.returncode, done.stdout.splitlines(), done.stderr) == (1, expected, "")
+
+
+def test_a_limit_on_processes_leaves_the_work_to_this_one():
+    command = [sys.executable, "-c", TWO_PROCESSORS + ONE_FORK]
+    assert subprocess.run(command, capture_output=True, check=True, timeout=30).stdout == b"4950\n"
 
 
 @pytest.mark.parametrize(("kill", "number"), [(os.kill, signal.SIGKILL), (os.killpg, signal.SIGINT)])
