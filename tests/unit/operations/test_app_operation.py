@@ -119,6 +119,36 @@ def test_a_rerun_between_two_failures_fails_too(web: OneApp, monkeypatch: pytest
     assert [step["status"] for step in web.recorded("step")] == ["ok"]
 
 
+def test_a_task_that_is_lost_with_its_host_does_not_count(web: OneApp, monkeypatch: pytest.MonkeyPatch) -> None:
+    web.has(WEB)
+    fail_while_watched(web, monkeypatch, state="TASK_LOST")
+    web.open("deploy", {"web": {**WEB, "cmd": "serve 3"}}, approve_all=True).change()
+    assert web.recorded("check")[-1]["holds"]
+
+
+def test_a_task_that_is_replaced_without_a_failure_does_not_count(web: OneApp, monkeypatch: pytest.MonkeyPatch) -> None:
+    def read_without_and_with_it(read: Callable[[], bool], **_: float) -> None:
+        app = web.fake.apps["/web"]
+        for tasks in ([], app["tasks"]):
+            app |= {"tasks": tasks, "tasksRunning": len(tasks)}
+            read()
+
+    web.has(WEB)
+    fail_task(web.fake.apps["/web"], replaced=True)
+    monkeypatch.setattr(own_apps, "poll", read_without_and_with_it)
+    web.open("deploy", {"web": WEB}).change()
+    last = web.recorded("check")[-1]
+    assert (last["name"], last["holds"]) == ("the new tasks keep running", True)
+
+
+def test_an_app_that_a_plan_for_some_hosts_skips_is_not_watched(web: OneApp, monkeypatch: pytest.MonkeyPatch) -> None:
+    web.fake.versions["/web"] = {}
+    operation = web.open("deploy", {"web": WEB})
+    monkeypatch.setattr(own_apps.NamedHosts, "of_open_chapter", ("node1",))
+    operation.change()
+    assert [step["status"] for step in web.recorded("step")] == ["skipped"]
+
+
 def test_an_app_that_is_deleted_while_watched_fails_the_run(web: OneApp, monkeypatch: pytest.MonkeyPatch) -> None:
     def read_without_the_app(read: Callable[[], bool], **_: float) -> None:
         del web.fake.apps["/web"]

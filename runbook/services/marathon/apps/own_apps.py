@@ -17,8 +17,8 @@ from runbook.engine.checks import CheckOutcome, Precondition, check
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode, Status
 from runbook.engine.results import ApplyResult, StepResult
+from runbook.engine.targets import NamedHosts
 from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, ServiceError, StepFailed
-from runbook.run.resuming.scope import Scope
 from runbook.secrets import reveal
 from runbook.services.marathon.apps.completeness import (
     app_state,
@@ -34,6 +34,7 @@ from runbook.services.marathon.apps.diagnose import explain_app
 from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.apps.listing import AppListing
 from runbook.services.marathon.apps.next_start import require_image_at_start
+from runbook.services.marathon.apps.recovery import GONE
 from runbook.services.marathon.apps.replacing import record_start, with_deployments
 from runbook.services.marathon.apps.room import Room
 from runbook.services.marathon.apps.shared_data import DataWriters
@@ -232,7 +233,7 @@ class AppRollout:
 
     def _run_step(self, step: OwnApp, *, has_failed: bool) -> ApplyResult:
         """Apply the step if the mode is apply and the app needs work; otherwise only compare with the listing."""
-        if self._mode is Mode.APPLY and not Scope.of_environment().hosts:  # which skips the step
+        if self._mode is Mode.APPLY and not NamedHosts.in_force():  # which skips the step
             needs_work = self._needs_work(step)
             if needs_work or has_failed:
                 self._unproven.append(step.app)
@@ -335,21 +336,21 @@ def _watch_apps(marathon: Marathon, names: Collection[str]) -> tuple[list[str], 
         listed = {app["id"]: app for app in marathon.apps_with_tasks() if app["id"] in names}
         for app in listed.values():
             failed = _find_failed_task(app)
-            before = failed_before.setdefault(app["id"], failed)
-            if failed not in (None, before) or (may_be_dying(app) and not is_complete(app)):
+            if failed not in (None, failed_before.setdefault(app["id"], failed)):
                 dying.add(app["id"])
         return len(dying) == len(names)
 
     poll(have_all_died, seconds=WATCH)
+    dying.update(name for name, app in listed.items() if may_be_dying(app) and not is_complete(app))
     return sorted(dying), sorted(set(names) - listed.keys())
 
 
 def _find_failed_task(listed: App) -> str | None:
-    """Return the id of an app's last failed task, if that had the present definition."""
+    """Return the id of an app's last failed task, if that had the present definition and was not lost with a host."""
     app, failure = MarathonApp.of(listed), listed.get("lastTaskFailure") or {}
     version = seconds(failure.get("version"))
     is_present = version is not None and version >= (seconds(app.changed_at or app.version) or 0.0)
-    return failure["taskId"] if is_present else None
+    return failure["taskId"] if is_present and failure.get("state") not in GONE else None
 
 
 def undeclared(site: Site, apps: Iterable[str]) -> list[str]:
