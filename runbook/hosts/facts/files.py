@@ -105,8 +105,14 @@ class DirectoryEntries(_PathFact[tuple[HostFile, ...]]):
         return file
 
 
-def matching_files(host: HostFacts, pattern: str) -> list[HostFile]:
-    """Return the status of what an absolute pattern of the shell matches, sorted. Raises FactUnknown."""
+def matching_files(host: HostFacts, *patterns: str) -> list[HostFile]:
+    """Return the status of what each absolute pattern of the shell matches, sorted by pattern. Raises FactUnknown."""
+    parents = (re.match(r"(/[^*?[]+)/[^/]*[*?[]", pattern) for pattern in patterns)
+    host.load(DirectoryEntries(parent[1]) for parent in parents if parent)
+    return [file for pattern in patterns for file in _expand_pattern(host, pattern)]
+
+
+def _expand_pattern(host: HostFacts, pattern: str) -> list[HostFile]:
     paths = [""]
     listed: list[HostFile] | None = None
     for part in filter(None, pattern.split("/")):

@@ -154,10 +154,8 @@ class MemberSurvey:
         """Read the configuration, directories and id of the last of `processes`; without one, use the usual zoo.cfg."""
         process = processes[-1] if processes else ProcessDetails(0, user="")
         path = posixpath.join(process.directory, process.arguments[-1]) if processes else f"{_CONF_DIR}/zoo.cfg"
-        homes = [
-            *(file.path for pattern in _HOMES for file in matching_files(host, pattern)),
-            *_guess_homes_from_class_path(process),
-        ]
+        host.load([FileText(f"{_CONF_DIR}/zoo.cfg"), RealPath(_CONF_DIR)])
+        homes = [*(file.path for file in matching_files(host, *_HOMES)), *_guess_homes_from_class_path(process)]
         config, conf_dir, pid_dir, myid = ZooCfg(""), "", "", ""
         if path.startswith("/") and (static := ConfigFiles(host, path).static) is not None:
             config = static

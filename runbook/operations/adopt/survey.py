@@ -44,7 +44,7 @@ from runbook.services.marathon.instances import steps as marathon
 from runbook.services.mesos.flags import MASTER, SLAVE
 from runbook.services.mesos.master import steps as master_steps
 from runbook.services.mesos.slave import steps as slave_steps
-from runbook.services.versions.docker_package import installed_docker
+from runbook.services.versions.docker_package import docker_packages, installed_docker
 from runbook.services.versions.inventory import has_cgroup_v2
 from runbook.site import Role, Site
 from runbook.site.roles import CLUSTER_ROLES, ROLES
@@ -228,6 +228,7 @@ class HostSurvey:
     def read(cls, site: Site, login: str, host: HostFacts) -> HostSurvey:
         """Read a host. `site` is preliminary. Raises errors of the connection, and StepFailed if it shows nothing."""
         first: list[AnyFact] = [Platform(), ListeningSockets(), Processes(), *map(InstalledPackage, PACKAGES)]
+        first += docker_packages()
         host.load([*MACHINE_FACTS, *first, *(Unit(facts.unit) for facts in ROLES.values() if facts.package)])
         if isinstance(host[Processes()], Unknown):
             host.need(Uname())
@@ -254,6 +255,9 @@ class HostSurvey:
             "marathon": site.marathon.model_copy(update={"version": packages.get("marathon", site.marathon.version)}),
         }
         steps = daemon_steps(site.model_copy(update=installed))
+        host.load(
+            fact for step in steps.values() if isinstance(step, ConfiguredDaemon) for fact in step.flags.needed_facts
+        )
         platform = part("system", lambda host: host.need(Platform()), None)
         has_rpm = platform is not None and platform.package_manager == "rpm" and "packages" not in unread
         survey = cls(
@@ -419,7 +423,7 @@ def _read_listening_ports(host: HostFacts) -> frozenset[int] | None:
 def _find_rpm_files(host: HostFacts) -> Iterator[tuple[str, str, str, str]]:
     """Yield SHA-256, package, version and path of each valid RPM file among the artifacts, or of Marathon."""
     patterns = (f"{state_path('artifacts')}/*/*.rpm", "/tmp/marathon*.rpm", "/root/marathon*.rpm")
-    paths = [file.path for pattern in patterns for file in matching_files(host, pattern) if file.kind == "file"]
+    paths = [file.path for file in matching_files(host, *patterns) if file.kind == "file"]
     host.load([*map(FileDigest, paths), *map(RpmFile, paths)])
     for path in paths:
         match host[FileDigest(path)], host[RpmFile(path)]:
