@@ -21,7 +21,7 @@ from runbook.records.conclusion import Conclusion
 from runbook.run.chapter import section
 from runbook.services.marathon.apps.completeness import app_state, task_counts
 from runbook.services.marathon.apps.listing import AppListing
-from runbook.services.marathon.apps.own_apps import NAMED, AppRollout, check_tasks_last
+from runbook.services.marathon.apps.own_apps import NAMED, AppRollout, check_tasks_last, may_be_dying
 from runbook.services.marathon.apps.steps import remove_unused_secrets
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.normal_form import app_id
@@ -98,7 +98,7 @@ class AppOperation(Operation):
             return f"{first(users, NAMED)} depends on {name} in the parameters", "remove that dependency, and deploy"
         return None
 
-    @section("1", "State")
+    @section("1", "State before the change")
     def show_state(self) -> Table:
         """Return the tasks of the app, with its state as the caption."""
         app = app_if_deployed(Cluster(self.site), self._name)
@@ -174,7 +174,8 @@ class AppOperation(Operation):
         if app is None:
             return f"Marathon has no app {self._name}"
         hosts = first(sorted({task["host"] for task in with_host_names(app["tasks"], self.site)}), NAMED)
-        return f"{self._name}: {app_state(app)} ({task_counts(app)})" + (f" on {hosts}" if hosts else "")
+        state = f"{self._name}: {app_state(app)} ({task_counts(app)})" + (f" on {hosts}" if hosts else "")
+        return f"{state}; a task failed at {app['lastTaskFailure']['timestamp']}" if may_be_dying(app) else state
 
     def _conclude(self, remarks: Sequence[str] = (), edits: Sequence[str] = ()) -> None:
         """Record the app's state and newest versions as they are now, followed by `remarks` and `edits`."""

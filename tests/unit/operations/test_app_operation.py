@@ -159,6 +159,15 @@ def test_an_app_that_is_deleted_while_watched_fails_the_run(web: OneApp, monkeyp
         web.open("deploy", {"web": WEB}).change()
 
 
+def test_the_state_of_an_app_between_two_failures_names_the_last_one(web: OneApp) -> None:
+    web.has(WEB)
+    operation = web.open("deploy", {"web": WEB}, "plan")
+    assert "failed" not in operation.show_state().caption
+    fail_task(web.fake.apps["/web"], replaced=True)
+    when = web.fake.apps["/web"]["lastTaskFailure"]["timestamp"]
+    assert operation.show_state().caption.endswith(f"; a task failed at {when}")
+
+
 def test_an_unchanged_app_is_not_watched_for_an_old_failure(web: OneApp) -> None:
     web.has(WEB)
     fail_task(web.fake.apps["/web"], replaced=True, timestamp=VERSION)
