@@ -113,7 +113,7 @@ class Reader:
         if output.status != 0:
             raise SystemExit(f"{node}: {script}: {output.stderr}")
 
-    def wait_for_status(self, exit_status: int = 0) -> None:
+    def wait_for_status(self, exit_status: int = 0, without: tuple[str, ...] = ()) -> None:
         """Wait until `runbook status` would exit with this status."""
         site = Site.load(self.site_file)
-        until(lambda: ClusterStatus.ask(site).exit_status == exit_status, seconds=300, pause=2)
+        until(lambda: ClusterStatus.ask(site, without=without).exit_status == exit_status, seconds=300, pause=2)

@@ -299,8 +299,8 @@ def replace_a_host(reader: Reader) -> None:
     with rehearsal.up(4) as larger:
         larger.reset(larger.node("node4"))
         larger.kill(larger.node("node3"))
-    reader.wait_for_status(3)
-    reader.follow("runbook status", status=3)
+    reader.wait_for_status(3, without=("hosts",))
+    reader.follow("runbook status", status=1)  # a host could not be read
     reader.run("cp parameters/mine.yml parameters/before.yml")
     hosts = yaml.safe_load(reader.site_file.read_text(encoding="utf-8"))["hosts"]
     reader.declare({"hosts": [*hosts[:2], *yaml.safe_load(reader.page.code("name: node4"))["hosts"]]})
