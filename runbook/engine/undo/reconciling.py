@@ -57,7 +57,7 @@ def reconcile(state: HostUndo, observed: Observation, *, is_healthy: bool) -> Ho
     - A process that has started and is not known to be healthy stays to be judged.
     """
     replaced = set(_find_replaced(state, observed))
-    edited = {file for file in replaced if observed.traces[file].after}  # the others were never written
+    edited = {file for file in replaced if _was_edited(file, observed)}
     state = state.with_settings_of(write for write in state.writes if edited >= set(write.files))
     state = state.without_files(replaced)
     restart, now = state.restart_by(observed.label), observed.daemon
@@ -73,6 +73,12 @@ def reconcile(state: HostUndo, observed: Observation, *, is_healthy: bool) -> Ho
     record = next((write.record for write in state.read_by(now) if write not in loaded), restart.record)
     waiting = OpenRestart(restart.label, now, was_well=True, has_begun=False, record=record)
     return state.with_restart(waiting).with_in_force(loaded)
+
+
+def _was_edited(file: KeptFile, observed: Observation) -> bool:
+    """Return whether a replaced file had been written, and has not simply returned to a former content."""
+    formers = {trace.before for other, trace in observed.traces.items() if other.path == file.path}
+    return bool(observed.traces[file].after) and observed.signatures[file.path] not in formers
 
 
 def _select_writes(state: HostUndo, label: str, daemon: DaemonReading) -> list[UnprovedWrite]:

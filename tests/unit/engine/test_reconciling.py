@@ -86,9 +86,13 @@ def test_a_restart_by_hand_awaits_its_verdict_if_it_has_loaded_the_write(started
     assert (state.writes, state.restart_by(LABEL).stage) == ((FIRST,), stage)
 
 
-@pytest.mark.parametrize("content", ["by hand", "a"])
-def test_a_write_that_was_replaced_is_forgotten_with_its_settings(content):
-    assert reconciled((FIRST, SECOND), WAITING, 10, content) == HostUndo()
+def test_writes_that_were_undone_are_forgotten_with_their_settings():
+    assert reconciled((FIRST, SECOND), WAITING, 10, "a") == HostUndo()
+
+
+def test_writes_that_were_edited_are_forgotten_but_not_the_former_value():
+    settings = {LABEL: {"size": FormerSetting("a", ("b", "c"), "second")}}
+    assert reconciled((FIRST, SECOND), WAITING, 10, "by hand") == HostUndo(replaced=settings)
 
 
 def test_an_edit_between_two_writes_ends_only_the_first():
