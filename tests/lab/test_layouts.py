@@ -119,8 +119,10 @@ START_FILES = {
 """Files of node1 with settings that are nowhere else."""
 
 
-TRUE_WARNINGS = {"daemon.not-at-boot", "backup.not-examined"}
-"""What the daily check rightly warns of in some layouts, and without a store."""
+TRUE_WARNINGS = {"daemon.not-at-boot", "backup.not-examined", "backup.never-proved"}
+"""What the daily check rightly warns of in some layouts, and without a store or a proof."""
+OPEN = {f"authentication.{service}-open" for service in ("zookeeper", "master", "marathon", "registry")}
+"""No layout has authentication."""
 
 
 @pytest.fixture(scope="module", params=FIRST_HOST)
@@ -232,7 +234,7 @@ def test_the_daily_check_finds_nothing_about_versions_or_software(
     output = workstation.operate("daily", *words, statuses=(0, 3))
     rows = [row for result in json.loads(output)["results"] if result["kind"] == "findings" for row in result["rows"]]
     alarms = [row for row in rows if row["severity"] in ("warning", "problem", "unknown")]
-    assert {row["id"] for row in alarms} <= TRUE_WARNINGS, alarms
+    assert {row["id"] for row in alarms} <= TRUE_WARNINGS | OPEN, alarms
     output = "\n".join("{severity}: {subject}: {cause}: {evidence}".format_map(row) for row in rows)
     assert "software: the last backup is recent" in output
     assert "problem:" not in output
