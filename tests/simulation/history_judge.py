@@ -206,6 +206,7 @@ class HistoryJudge:
 
         The plan must have each step, and its diffs each value that the apply leaves in a file.
         All applies of one reviewed plan count as one. They may also write again what a planned rollback has undone.
+        If someone else has made a planned restart, the rollback of the apply's own file includes that restart.
         """
         steps = [entry for entry in plan.entries if entry["event"] == "step" and entry["status"] == "would change"]
         for name in self.names:
@@ -214,6 +215,8 @@ class HistoryJudge:
             attempts = [attempt for record in records for attempt, _ in self._attempts[record]]
             made = [label for attempt in attempts for host, label in attempt.judge.changes if host == name]
             own = [label for label in made if not label.startswith(_ROLLBACK)]
+            if any(_undoes(label, own) for label in made):
+                own += [entry["step"] for entry in shown if entry["step"].startswith("service ")]
             undone = [entry["step"] for entry in shown if entry["step"] in made]
             for label in (label for host, label in run.judge.changes if host == name):
                 is_shown = any(entry["step"] == label for entry in shown)

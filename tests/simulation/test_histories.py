@@ -127,6 +127,18 @@ def test_a_rollback_that_is_held_up_after_a_start_by_hand_is_completed_once_the_
     assert _read_files(history, "offer_timeout") == [None] * 3
 
 
+def test_a_reviewed_apply_rolls_back_its_write_with_which_someone_has_restarted_the_daemon() -> None:
+    history = _play(
+        "3",
+        Edit("timeout", f"{HANGS}mins"),
+        PLAN,
+        Command(approval="--plan", crash_after=1),
+        Incident("restart", "node1", SLAVE),
+        Command(again="resume"),
+    )
+    assert "rolled back: service mesos-slave runs again, and is healthy" in str(history.runs[-1].error)
+
+
 def test_a_refused_apply_also_takes_back_the_write_of_a_killed_one_below_its_own() -> None:
     history = _play(
         "1",
