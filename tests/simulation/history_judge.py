@@ -215,7 +215,9 @@ class HistoryJudge:
             attempts = [attempt for record in records for attempt, _ in self._attempts[record]]
             made = [label for attempt in attempts for host, label in attempt.judge.changes if host == name]
             own = [label for label in made if not label.startswith(_ROLLBACK)]
-            if any(_undoes(label, own) for label in made):
+            met = [states[name].process for record in records for _, states in self._attempts[record]]
+            was_restarted = len({process.pid for process in met if process}) > 1  # between two attempts
+            if was_restarted and any(_undoes(label, own) for label in made):
                 own += [entry["step"] for entry in shown if entry["step"].startswith("service ")]
             undone = [entry["step"] for entry in shown if entry["step"] in made]
             for label in (label for host, label in run.judge.changes if host == name):
