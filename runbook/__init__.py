@@ -77,7 +77,7 @@ if TYPE_CHECKING:
     from runbook.views.findings import Findings as Findings
     from runbook.views.tables import Table as Table
 
-__version__ = "0.9.0"
+__version__ = "0.10.0.dev0"
 
 if sys.platform == "win32":  # every command would end with a traceback, for lack of fcntl or pwd
     sys.exit("runbook does not run on Windows: install it on Linux, for instance in WSL 2")
