@@ -3,8 +3,9 @@
 Such a tree may change all the time, as Kafka's offsets do. So it is read once, and its copy may match no moment.
 """
 
+import re
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -18,7 +19,7 @@ from runbook._util.wording import first, plural
 from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.engine.diff import before_after
 from runbook.errors import BackupError
-from runbook.events import emit_progress
+from runbook.events import Note, emit_note, emit_progress
 from runbook.operations.backup.exclusions import advise_excluding, describe_excluded, is_excluded
 from runbook.operations.backup.part import Difference
 from runbook.operations.backup.znodes.pipeline import ZnodePipeline
@@ -39,6 +40,9 @@ from runbook.store import Backup, BackupWriter
 
 KIND = "znode "
 """Precedes the path of a tree in the name of its item."""
+LARGEST_COUNTER = 5_000_000
+"""Up to which number a restore advances a parent's counter. Each step takes two writes."""
+_SEQUENTIAL = re.compile(r"0\d{9}$")  # ten digits without a leading zero are a Unix time
 _PREFIX, _SUFFIX = "znodes/others", ".jsonl"
 
 
@@ -185,8 +189,23 @@ class OtherTrees:
 
     def restore(self, backup: Backup, root: str) -> None:
         """Replace a tree by the saved one. Until that is complete, its root has the child `UNFINISHED`."""
+        counters = _find_counters(parsed(backup.chunks(name_entry(root))))
         with session_of(self.site) as zookeeper:
-            ZnodeTree(zookeeper, root).overwrite(parsed(backup.chunks(name_entry(root))), UNFINISHED)
+            feasible = {parent: number for parent, number in counters.items() if number <= LARGEST_COUNTER}
+            ZnodeTree(zookeeper, root).overwrite(parsed(backup.chunks(name_entry(root))), UNFINISHED, feasible)
+        if others := sorted(root + parent for parent in counters.keys() - feasible.keys()):
+            text = f"the counters of {first(others, 3)} are above {LARGEST_COUNTER:,}, and start again at 0"
+            emit_note(Note.warning(f"{text}: new sequential znodes there sort before the restored ones"))
+
+
+def _find_counters(znodes: Iterable[SavedZnode]) -> dict[str, int]:
+    """Return the highest number among the sequential children of each parent that has any, by its path."""
+    counters: dict[str, int] = {}
+    for znode in znodes:
+        if match := _SEQUENTIAL.search(znode.path):
+            parent = znode.path.rpartition("/")[0]
+            counters[parent] = max(int(match[0]), counters.get(parent, 0))
+    return counters
 
 
 def _describe_trees(roots: Sequence[str], excluded: Sequence[str]) -> str:

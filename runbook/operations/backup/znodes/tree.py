@@ -9,10 +9,10 @@ Source: the meaning of the fields of `Stat`, in ZooKeeper's programmer's guide.
 import base64
 import hashlib
 import json
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import reduce
-from itertools import accumulate, islice
+from itertools import accumulate, chain, islice, repeat
 from operator import or_
 from typing import Any
 
@@ -31,6 +31,7 @@ from runbook.secrets import Secret
 BATCH = 128
 """Znodes whose requests are under way at once. Each may have 1 MB. The order of the lines in a backup depends on it."""
 _ANY_VERSION = -1
+_SEQUENTIAL = 2
 _USUAL_REQUEST = 1_000_000
 """Bytes that ZooKeeper accepts with its default `jute.maxbuffer`."""
 _OF_PARENTS = Permissions.READ | Permissions.CREATE | Permissions.DELETE
@@ -122,14 +123,19 @@ class ZnodeTree:
             paths = [path for path, _, _ in self._walk(pipeline, _fetch_stats, "list") if path]
             _send_in_batches(pipeline, (Delete(self.root + path, _ANY_VERSION) for path in reversed(paths)))
 
-    def overwrite(self, znodes: Iterable[SavedZnode], mark: str) -> None:
-        """Replace the tree with `znodes`. The root has the child `mark` until the last change is made."""
+    def overwrite(self, znodes: Iterable[SavedZnode], mark: str, counters: Mapping[str, int] = frozendict()) -> None:
+        """Replace the tree with `znodes`. The root has the child `mark` until the last change is made.
+
+        `counters`: by the path of a parent, the number beyond which its next sequential child must be.
+        """
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
             pipeline.ask_all(Sync(self.root))
             _create_missing_path(pipeline, f"{self.root}/{mark}")
         ZnodeTree(self.zookeeper, self.root, (*self.left_out, mark)).clear()
         self.write(znodes)
         with ZnodePipeline.beside(self.zookeeper) as pipeline:
+            for parent, number in counters.items():
+                _advance_counter(pipeline, f"{self.root}{parent}/{mark}-", number)
             pipeline.ask_all(Delete(f"{self.root}/{mark}", _ANY_VERSION))
 
     def locked(self, digests: Iterable[Secret]) -> str | None:
@@ -217,6 +223,17 @@ def _create_missing_path(pipeline: ZnodePipeline, path: str) -> None:
     for part in accumulate(f"/{name}" for name in path.split("/")[1:]):
         if not pipeline.exists(part):
             pipeline.ask_all(Create(part, b"", OPEN_ACL_UNSAFE, 0))
+
+
+def _advance_counter(pipeline: ZnodePipeline, prefix: str, number: int) -> None:
+    """Create and delete a child whose path is `prefix`, until its parent has had more than `number` children.
+
+    ZooKeeper numbers a sequential znode by that count, which no request can set (`PrepRequestProcessor` of 3.4.6).
+    """
+    (probe,) = pipeline.ask_all(Create(prefix, b"", OPEN_ACL_UNSAFE, _SEQUENTIAL))
+    pipeline.ask_all(Delete(probe, _ANY_VERSION))
+    pair = (Create(prefix, b"", OPEN_ACL_UNSAFE, 0), Delete(prefix, _ANY_VERSION))
+    _send_in_batches(pipeline, chain.from_iterable(repeat(pair, number - int(probe.removeprefix(prefix)))))
 
 
 def _pop_paths(stack: list[tuple[str, list[str]]]) -> Iterator[str]:

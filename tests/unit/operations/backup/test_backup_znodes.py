@@ -195,6 +195,17 @@ def test_a_missing_tree_whose_acl_shuts_this_machine_out_fails_alone(
     assert "would deny this machine access" in difference.obstacle
 
 
+def test_a_restored_queue_counts_on(chronos: KazooClient, part: MarathonZnodes, tmp_path: Path) -> None:
+    entries = [chronos.create("/chronos/queue/item-", sequence=True, makepath=True) for _ in range(300)]
+    for done in entries[:-3]:
+        chronos.delete(done)
+    chronos.create("/chronos/state/1465000000")  # a time, which is no counter
+    backup = saved(part, tmp_path)
+    chronos.delete("/chronos", recursive=True)
+    restored(MarathonZnodes(part.hosts, BackupSelection(znodes=("/chronos",))), backup)
+    assert chronos.create("/chronos/queue/item-", sequence=True) == "/chronos/queue/item-0000000300"
+
+
 def test_a_znode_of_another_framework_may_vanish_while_it_is_read(chronos: KazooClient) -> None:
     reader = read_tree(chronos, "/chronos")
     assert next(reader).path == ""
