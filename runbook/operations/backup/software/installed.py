@@ -14,11 +14,10 @@ _JARS = r"""
 counts=$(grep -cs 'org[.]apache[.]zookeeper[.]server[.]' /proc/[0-9]*/cmdline) || true
 [ -n "$counts" ] || { echo 'grep could not search the processes' >&2; exit 1; }
 descriptors=$(for count in $counts; do [ "${count##*:}" = 0 ] || echo "${count%/*}/fd"; done)
-if [ -n "$descriptors" ]; then
-  jars=$(find $descriptors -lname '*.jar' -printf '%l\n' 2>/dev/null) || true
-  [ -n "$jars" ] || { echo 'find listed no jar of the running ZooKeeper' >&2; exit 1; }
-  printf '%s\n' "$jars"
-fi
+[ -n "$descriptors" ] || { echo 'ZooKeeper does not run here, so its jars cannot be listed' >&2; exit 1; }
+jars=$(find $descriptors -lname '*.jar' -printf '%l\n' 2>/dev/null) || true
+[ -n "$jars" ] || { echo 'find listed no jar of the running ZooKeeper' >&2; exit 1; }
+printf '%s\n' "$jars"
 printf '%s\n' /usr/share/java/zookeeper*.jar
 """
 
@@ -46,7 +45,7 @@ class InstalledFiles:
 
     @classmethod
     def of_zookeeper(cls) -> InstalledFiles:
-        """Return the jars of a ZooKeeper that has them outside of its directory."""
+        """Return the jars of a ZooKeeper that has them outside of its directory. Only a running one shows them."""
         return cls("ZooKeeper", "jars", _JARS)
 
     def __str__(self) -> str:

@@ -446,6 +446,16 @@ def test_a_silent_program_does_not_pass_for_a_zookeeper_without_open_jars(
         save_installed(Harvest(writer), hosts, "node1", InstalledFiles.of_zookeeper())
 
 
+def test_a_stopped_zookeeper_does_not_pass_for_one_with_few_jars(fleet: Fleet, tmp_path: Path) -> None:
+    fleet["node1"].program("grep", "echo /proc/1/cmdline:0")
+    with (
+        fleet.hosts() as hosts,
+        Store.create(tmp_path / "backups").writer("site", Recipients()) as writer,
+        pytest.raises(RunbookError, match="ZooKeeper does not run here"),
+    ):
+        save_installed(Harvest(writer), hosts, "node1", InstalledFiles.of_zookeeper())
+
+
 def test_software_whose_files_are_unknown_is_lacking_until_it_is_excluded(hosts: Hosts) -> None:
     model = ModelHost(given={ProgramPath: "/usr/bin/java", Providers: providers({"bash": ()}, {"/bin/sh": "bash"})})
     software = HostSoftware.read(hosts.site, with_roles(hosts, "marathon"), model.facts())
