@@ -147,12 +147,12 @@ def sent_scripts_fit_centos7(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 
 @pytest.fixture(autouse=True)
-def image_volumes(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> dict[str, object]:
-    """What hosts answer about their tasks' anonymous volumes: by default, none. The lab's nodes are really read."""
+def task_places(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> dict[str, object]:
+    """By host, the places that a survey of its tasks finds: by default, none. The lab's nodes are really read."""
     answers: dict[str, object] = {}
     if not ON_NODES.match(request.node.nodeid):
         monkeypatch.setattr(
-            "runbook.services.marathon.apps.image_volumes._read_hosts",
-            lambda _, names: {name: answers.get(name, {}) for name in names},
+            "runbook.services.marathon.apps.task_data._survey_hosts",
+            lambda _, names: {name: answers.get(name, []) for name in names},
         )
     return answers

@@ -15,7 +15,7 @@ lazy from runbook.operations.backup.database.row_counts import row_counts
 lazy from runbook.operations.backup.moments import printed_end
 lazy from runbook.site.arguments import names_in
 lazy from runbook.store import Backup, Store
-lazy from runbook.store.proofs import PROVABLE, proofs_of
+lazy from runbook.store.proofs import list_provable, proofs_of
 lazy from runbook.views.tables import Table
 
 
@@ -46,7 +46,7 @@ def _describe_proofs(item: Backup) -> str:
 def _describe_proofs_and_gaps(item: Backup) -> str:
     """Return the results of the proofs, and the parts that could have one and have none."""
     texts = [_describe_proofs(item)]
-    if unproved := sorted(PROVABLE.intersection(item.manifest.parts) - proofs_of(item).keys()):
+    if unproved := sorted(list_provable(item.manifest) - proofs_of(item).keys()):
         texts.append(f"not proved yet: {', '.join(unproved)}")
     return "; ".join(filter(None, texts)) or "none for these parts"
 

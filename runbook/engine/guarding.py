@@ -47,6 +47,9 @@ class Scheduler(Protocol):
     def require_successors(self, host: str, change: Change) -> None:
         """Raise StepFailed if one of the tasks that a change lists could not start again."""
 
+    def guard_data(self, host: HostFacts, change: Change) -> Change:
+        """Return a change with a gate if the tasks or containers that it lists lose data."""
+
 
 def rules_of(hosts: _Selection, role: Role) -> DaemonRules:
     """Return the daemon of a role on all its hosts. `ROLES` names it, so no caller must register it to be safe."""
@@ -57,6 +60,16 @@ def rules_of(hosts: _Selection, role: Role) -> DaemonRules:
 
 def scheduler_of(hosts: _Selection) -> Scheduler:
     return cast(Scheduler, rules_of(hosts, "marathon"))
+
+
+def vet_ending(hosts: _Selection, host: HostFacts, change: Change, *, shows_gates: bool) -> Change:
+    """Return a change that ends tasks, with the gate for their data. Raises StepFailed if one could not start again.
+
+    Without `shows_gates`, as in `verify` and `status`, their containers are not surveyed, which can be slow.
+    """
+    scheduler = scheduler_of(hosts)
+    scheduler.require_successors(host.name, change)
+    return scheduler.guard_data(host, change) if shows_gates else change
 
 
 def needs_systemd(site: Site, host: HostParameters) -> bool:

@@ -31,7 +31,7 @@ from runbook.engine.checks import CheckOutcome, check
 from runbook.engine.choices import Choices
 from runbook.engine.first_pass import require_fresh_facts
 from runbook.engine.gates.approval import Approval
-from runbook.engine.guarding import CallGuards, daemon_support, rules_of, scheduler_of
+from runbook.engine.guarding import CallGuards, daemon_support, rules_of, vet_ending
 from runbook.engine.modes import NOT_SELECTED, Mode, Status
 from runbook.engine.restartable import as_daemon
 from runbook.engine.restarting import untried
@@ -618,7 +618,7 @@ class Hosts:
             self.record,
             deadline,
             with_guards=with_guards,
-            vet=lambda change: scheduler_of(self).require_successors(host.name, change),
+            vet=partial(vet_ending, self, shows_gates=self.mode is not Mode.VERIFY),
             support=partial(daemon_support, self.site, host) if self.concerns_daemons else None,
             choices=self.choices,
             installing=self._fleet.installing.get(host.name, ""),

@@ -20,6 +20,7 @@ from runbook.hosts.facts.names import Interfaces
 from runbook.hosts.facts.processes import CommandLines, Processes
 from runbook.hosts.facts.replies import HttpReply
 from runbook.hosts.facts.system import Uname
+from runbook.places.containers import TASK_PREFIX
 from runbook.run.locks.holder import HOST_FILE
 from runbook.services.common.machines import is_numeric
 from runbook.services.docker.rules.bridged import plan_registry_request
@@ -31,7 +32,6 @@ from runbook.services.platform.rules.directories import mysql_directory, written
 from runbook.services.zookeeper.config import ZooCfg, zoo_cfg_path
 from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import Site
-from runbook.steps.containers import TASK_PREFIX
 from runbook.views.findings import Finding
 
 CHEAP_RULES = (

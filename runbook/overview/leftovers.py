@@ -24,11 +24,11 @@ from runbook.hosts.facts.options import parse_flags
 from runbook.hosts.facts.packages import ChangedFiles, InstalledPackage
 from runbook.hosts.facts.paths import HostFile
 from runbook.hosts.facts.processes import Process, WorkingDirectories
+from runbook.places.containers import TASK_PREFIX
 from runbook.services.mesos.flags import DEFAULT_WORK_DIR, SLAVE
 from runbook.services.zookeeper.config import zoo_cfg_path
 from runbook.services.zookeeper.member import ConfigFiles, is_directory
 from runbook.site import ROLES, HostParameters, Site
-from runbook.steps.containers import TASK_PREFIX
 from runbook.steps.images import familiar, repository
 from runbook.views.tables import Table
 

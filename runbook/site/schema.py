@@ -41,6 +41,7 @@ from runbook.site.values import (
     AttributeName,
     Count,
     Cpus,
+    DataOwnerName,
     Day,
     DropIn,
     Duration,
@@ -422,7 +423,8 @@ class MarathonParameters(DaemonParameters):
     https_port: Port | None = None  # the port at which it speaks HTTPS, which the runbook then uses; null: none
     disable_http: Switch = False  # whether it runs with `--disable_http`, and so announces `https_port`
     ca: LocalPath | None = None  # the CA of its certificates (PEM); null: the public CAs
-    # the VOLUMEs of images whose files may end with their task, such as a cache: `/web:/var/cache/nginx`
+    # the VOLUMEs of images, and other paths in containers, whose files may end with their task, such as a cache:
+    # `/web:/var/cache/nginx`
     disposable_volumes: tuple[AppVolume, ...] = ()
 
     @property
@@ -612,9 +614,14 @@ class BackupParameters(Parameters):
     store: StorePath | None = None  # the directory of the backups on this machine
     recipients: tuple[Recipient, ...] = ()  # the public keys of age or SSH that encrypt them, or files with such keys
     identity: KeyFile | None = None  # the file with a private key that decrypts them, for proofs and restores
-    # What is not saved: an app's data (`/cache`), one of its mounts (`/wiki:/var/cache`), a tree of znodes
-    # (`znodes:/kafka`), a program (`software:Java`), or a part (`registry`).
+    # What is not saved: an app's data (`/cache`), one of its mounts (`/wiki:/var/cache`), a container
+    # (`container:build`), a tree of znodes (`znodes:/kafka`), a program (`software:Java`), or a part (`registry`).
     exclude: tuple[Exclusion, ...] = ()
+    # By `/APP` or `container:NAME`, a command of sh that runs in its containers before their data is copied. It dumps
+    # a database into a saved directory.
+    before_copy: dict[DataOwnerName, Annotated[str, Field(min_length=1)]] = {}
+    # By `/APP` or `container:NAME`, the seconds for which its containers may be paused while their data is copied.
+    pause: dict[DataOwnerName, Annotated[int, Field(strict=True, ge=1, le=3600)]] = {}
     lock_tables: Switch = False  # whether writers wait during the dump of MySQL: for tables other than InnoDB
     # The tables and data directories whose size means nothing, so that it is never a loss: `shop.jobs`, `shop.tmp_*`,
     # `*:/srv/cache`.

@@ -343,10 +343,18 @@ ItemPattern = Annotated[
 Exclusion = Annotated[
     str,
     _build_pattern_validator(
-        r"/[a-z0-9*][a-z0-9*./-]*(:[^\n]+)?|znodes:/[^\n]+|software:[^\n]+"
+        r"/[a-z0-9*][a-z0-9*./-]*(:[^\n]+)?|znodes:/[^\n]+|(container|framework|software|volume):[^\n]+"
         r"|apps|configuration|data|database|mesos|parameters|registry|software|znodes",
         "something that a backup saves",
-        "write /APP, /APP:PATH, znodes:/PATH, software:NAME, or the name of a part",
+        "write /APP, /APP:PATH, container:NAME, znodes:/PATH, software:NAME, or the name of a part",
+    ),
+]
+DataOwnerName = Annotated[
+    str,
+    _build_pattern_validator(
+        r"/[a-z0-9][a-z0-9./-]*(?<!/)|(container|framework):[^\n:*]+",
+        "an app or a container",
+        "write /APP or container:NAME",
     ),
 ]
 AppVolume = Annotated[

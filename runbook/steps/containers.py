@@ -30,6 +30,9 @@ from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.images import InspectedImage
 from runbook.hosts.facts.listeners import Listener
 from runbook.hosts.ssh.shell import quote
+from runbook.places.containers import TASK_PREFIX, survey_containers
+from runbook.places.place import Place
+from runbook.places.volumes import Storage
 from runbook.secrets import Secret, mask, mask_data
 from runbook.secrets.logs import list_secrets, mask_log
 from runbook.site import Role, Site
@@ -48,9 +51,6 @@ from runbook.steps.container_rollback import return_of
 from runbook.steps.daemons import roles_of_containers
 from runbook.steps.images import NO_DOCKER, once_docker_answers, repository
 from runbook.steps.services import LOG_LINES, steady
-
-TASK_PREFIX = "mesos-"
-"""The name prefix of the containers in which a slave runs tasks, as `docker ps` shows (the 2016 guide, 5.3)."""
 
 RECREATE = "recreate-container"
 """The gate before a container is stopped and recreated."""
@@ -116,7 +116,8 @@ class Container(Restartable):
     environment: variables. A Secret is compared and set but never shown, and no value appears in a command line.
     volumes: maps each host directory to its mount point in the container.
     command: empty means the command of the image.
-    gate: the approval required to replace the container.
+    gate: the approval required to replace the container. Without one, `recreate-container` is asked if the new
+    container would lack data of the present one: in a `VOLUME` of its image, in its own files, or in another mount.
 
     Everything that `docker inspect` shows is compared, including options that were not requested (see `unrequested`). A
     stopped container is started, and a different restart policy is changed in place. Any other difference replaces the
@@ -210,13 +211,17 @@ class Container(Restartable):
             )
 
         consequence = self._describe_replacement(inspected, kept)
+        gate = self.gate
+        if gate is None and (lacking := self._list_lacking_data(inspected, kept, host)):
+            gate = RECREATE
+            consequence += f"; it starts without the data in {', '.join(str(place.described) for place in lacking)}"
         if named_container(host, self._set_aside) is not None:
             consequence += f"; {self._set_aside}, which an earlier replacement has left, is removed"
         return Change(
             f"replace{where}{when}",
             before_after(differences),
             actions=(*takeover_actions, "replace"),
-            gate=self.gate,
+            gate=gate,
             consequence=consequence,
             payload=ChangePayload(
                 observed=inspected["Id"], shell=self._build_replacement_function(inspected, kept, host)
@@ -386,6 +391,22 @@ class Container(Restartable):
         if "command" in desired or config.get("Cmd"):
             current["command"] = shlex.join(config.get("Cmd") or ())
         return current
+
+    def _list_lacking_data(self, inspected: Mapping[str, Any], kept: Collection[str], host: HostFacts) -> list[Place]:
+        """Return the places with data that a replacement does not get. `kept`: the settings that it inherits."""
+        mounted = {(_normalize_directory(path), _normalize_directory(inside)) for path, inside in self.volumes.items()}
+        mounted |= {
+            (mount.name or mount.source, mount.destination) for mount in mounts(inspected) if mount.setting in kept
+        }
+
+        def is_lacking(place: Place) -> bool:
+            if place.volume.storage is Storage.LAYER:
+                return True
+            is_mounted = (place.docker_name or place.path, place.volume.mounted_at) in mounted
+            return place.volume.is_writable and not is_mounted
+
+        places = survey_containers(host, [ContainerDetails(inspected)])
+        return [place for place in places if place.is_data and is_lacking(place)]
 
     def _describe_replacement(self, inspected: Mapping[str, Any], settings: Collection[str] = ()) -> str:
         """Return the gate's text: what a replacement loses, and which data and `settings` it keeps."""

@@ -26,6 +26,7 @@ rotation     which deletions are ordinary work
 readers      the backups that a restore is reading
 removal      remove backups and their files
 proofs       the results of loading a backup into scratch servers
+damage       the backups that need a damaged file
 attempts     restores that have not finished
 extraction   write the files of a backup to a directory
 """

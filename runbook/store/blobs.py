@@ -5,8 +5,8 @@ import hashlib
 import io
 import os
 import shutil
-from collections.abc import Generator, Iterable, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from collections.abc import Collection, Generator, Iterable, Iterator
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import chain
@@ -16,6 +16,7 @@ from typing import IO
 import msgspec
 
 from runbook._util.decoding import from_builtins, from_json
+from runbook._util.ownership import give_to_owner
 from runbook._util.paths import is_present, open_regular, read_regular
 from runbook._util.wording import size
 from runbook.errors import BackupError, RecordError, StoreFull
@@ -23,7 +24,7 @@ from runbook.events import reported
 from runbook.records.files import stage_file, sync_directory, sync_file
 from runbook.store.compression import SAMPLE, compressed, decompress_piece, decompressed, is_worthwhile
 from runbook.store.encryption import Identities, Recipients
-from runbook.store.layout import is_stray, list_paths
+from runbook.store.layout import DAMAGED, is_stray, list_paths
 from runbook.store.manifest import Compression, Digest, Entry
 
 CHUNK = 1 << 20
@@ -33,6 +34,7 @@ _DIGEST_PATH = f"{'[0-9a-f]' * 2}/{'[0-9a-f]' * 64}"
 """The pattern of the store's own files, which no stray file matches."""
 _INDEX_SUFFIXES: dict[Compression, str] = {"gzip": ".gz", "": ""}
 """A writer of format 1 finds only names without a suffix, and so never takes a compressed file for its content."""
+_OTHER_DIGEST = "damaged: it has another SHA-256"
 _SPANS = ".spans"
 """The suffix of the index files that describe the content of a piece."""
 
@@ -120,9 +122,9 @@ class Blobs:
         try:
             data = read_regular(path, 2 * limit)
         except OSError as error:
-            raise BackupError(f"{path}: {error.strerror}", "use another backup") from error
+            raise BackupError(f"{path}: {self.fault(stored) or error.strerror}", "use another backup") from error
         if hashlib.sha256(data).hexdigest() != stored:
-            raise BackupError(f"{path}: damaged: it has another SHA-256", "use another backup")
+            raise BackupError(f"{path}: {self._mark_damaged(stored, _OTHER_DIGEST)}", "use another backup")
         if identities:
             data = b"".join(identities.decrypt(io.BytesIO(data)))
         return decompress_piece(data, limit)
@@ -195,18 +197,19 @@ class Blobs:
                         yield previous
                     previous = chunk
         except OSError as error:
-            raise BackupError(f"{path}: {error.strerror}", "use another backup") from error
+            raise BackupError(f"{path}: {self.fault(entry.stored) or error.strerror}", "use another backup") from error
         except BackupError as error:  # damage also makes the decryption fail, but no other key would help
             if fault := self.fault(entry.stored):
                 raise BackupError(f"{path}: {fault}", "use another backup") from error
             raise
         if content.hexdigest() != entry.sha256:
+            self.fault(entry.stored)
             raise BackupError(f"{path}: damaged: its content has another SHA-256", "use another backup")
         if previous:
             yield previous
 
     def fault(self, stored: str, name: str = "") -> str | None:
-        """Read a stored file, and describe its damage; None if it has its digest. `name` is shown as progress."""
+        """Read a stored file, and describe and mark its damage; None if it is intact. `name` is shown as progress."""
         digest = hashlib.sha256()
         try:
             with open_regular(self.path(stored)) as file:
@@ -214,8 +217,27 @@ class Blobs:
                 for chunk in reported(chunks, f"check {name or stored[:12]}", total):
                     digest.update(chunk)
         except OSError as error:
-            return str(error.strerror)
-        return None if digest.hexdigest() == stored else "damaged: it has another SHA-256"
+            return self._mark_damaged(stored, str(error.strerror))
+        return None if digest.hexdigest() == stored else self._mark_damaged(stored, _OTHER_DIGEST)
+
+    def _mark_damaged(self, stored: str, fault: str) -> str:
+        """Leave a mark by which later runs know of a damaged file (`damage.py`), and return its `fault`."""
+        marks = self.root / DAMAGED
+        with suppress(OSError):  # the store may be read-only; the caller reports the fault in any case
+            marks.mkdir(exist_ok=True)
+            (marks / stored).touch()
+            give_to_owner(marks)
+        return fault
+
+    def list_marked(self) -> list[str]:
+        """Return the digests of the files that were found damaged. They may be repaired since. Raises BackupError."""
+        return [path.name for path in list_paths(self.root / DAMAGED, "[0-9a-f]" * 64)]
+
+    def forget_marks(self, used: Collection[str]) -> None:
+        """Delete the marks of the damaged files that are not among `used`. Raises OSError."""
+        for stored in self.list_marked():
+            if stored not in used:
+                (self.root / DAMAGED / stored).unlink()
 
     def unused(self, used: Iterable[str]) -> list[Path]:
         """Return the files whose digests are not among `used`."""

@@ -8,6 +8,7 @@ from runbook.errors import BackupError
 MARKER = "store.json"
 MANIFEST = "manifest.json"
 STATEMENT = "manifest.dsse.json"
+DAMAGED = "damaged"
 LARGEST = 1 << 30
 """The size in bytes up to which the marker and a note are read."""
 

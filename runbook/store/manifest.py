@@ -11,7 +11,7 @@ from runbook.errors import BackupError
 from runbook.store import format1
 from runbook.store.health import PartHealth
 
-FORMAT = 3
+FORMAT = 4
 """The format in which stores and manifests are written. All earlier ones are read."""
 CLOCK_SKEW = timedelta(minutes=10)
 """How far the clock of the machine that made a backup may be ahead before its date counts as in the future."""

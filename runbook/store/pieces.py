@@ -156,7 +156,7 @@ class ArchiveWriter:
         for piece, amount in used.items():
             records = list(_RECORD.iter_unpack(self.blobs.find_spans(piece, self.recipients)))
             size, offset = sum(length for _, length in records), 0
-            if not SMALLEST <= size <= 2 * amount or self.blobs.fault(piece):
+            if self.blobs.fault(piece) or not SMALLEST <= size <= 2 * amount:
                 continue
             for digest, length in records:
                 yield digest, piece, offset, size

@@ -8,9 +8,8 @@ from typing import Annotated, Any, Protocol
 import msgspec
 
 from runbook._util.decoding import from_builtins
+from runbook.store.manifest import BackupManifest
 
-PROVABLE = frozenset({"database", "znodes"})
-"""The parts that can be proved. Asking the parts themselves would double the time of `backup list`."""
 _NAME = "proof"
 _Time = Annotated[datetime, msgspec.Meta(tz=True)]
 
@@ -70,6 +69,12 @@ class RestoreProof(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         return f"{'proved' if self.holds else 'proof failed'} {self.time:%Y-%m-%d}"
+
+
+def list_provable(manifest: BackupManifest) -> set[str]:
+    """Return the parts of a backup that have a proof. Asking the parts would double the time of `backup list`."""
+    with_sqlite = {"data"} if manifest.parts.get("data", {}).get("sqlite") else set()
+    return with_sqlite | ({"database", "znodes"} & manifest.parts.keys())
 
 
 def proofs_of(backup: _Annotatable) -> dict[str, PartProof]:

@@ -146,4 +146,5 @@ def _delete_backups(store: StoreDirectory, names: Collection[str], kept: Sequenc
         for path in unused:
             path.unlink()
         blobs.tidy_index()
+        blobs.forget_marks(used)
     return freed

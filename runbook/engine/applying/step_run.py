@@ -28,7 +28,7 @@ from runbook.secrets import mask
 NOTHING: frozenset[str] = frozenset()
 NO_PROBE = ": it plans from facts\n"
 """The piece of a step without a probe. In a wave, its end shows that the step's facts have arrived."""
-Vet = Callable[[Change], None]
+Vet = Callable[[HostFacts, Change], Change]
 
 
 @dataclass(eq=False)
@@ -42,7 +42,7 @@ class StepRun:
     notes: what the result adds to its summary.
     fetching: the facts that the script of the current wave fetches for this step.
     executions: the scripts that were sent for its change, or that a plan shows.
-    vet: raises StepFailed for a change that ends a task which could not start again.
+    vet: returns a change that ends tasks, with a gate for their data. Raises StepFailed if one could not start again.
     """
 
     index: int
@@ -104,7 +104,7 @@ class StepRun:
         for upload in change.payload.uploads:
             artifact_size(upload)
         if self.vet and change.listings and not change.undo.is_rollback:
-            self.vet(change)
+            return self.vet(self.facts, change)
         return change
 
     @property

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 UNKNOWN_DATA = "volumes that are unknown"
 _TASK_ID = re.compile(r"([a-z0-9._-]+?)\.(?:instance-|marathon-)?[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}(?:\..+)?")
@@ -27,11 +27,21 @@ class AffectedTask:
 
 @dataclass(frozen=True)
 class TaskListing:
-    """The `passage` of a consequence that lists `tasks`. People read `words` in its place, and the apps below it."""
+    """The `passage` of a consequence that lists `tasks`. People read `words` in its place, and the apps below it.
+
+    is_partial: further tasks may end, which could not be listed. is_repeated: an earlier step ends these tasks.
+    """
 
     passage: str
     tasks: tuple[AffectedTask, ...]
     words: str = "the tasks below"
+    is_partial: bool = False
+    is_repeated: bool = False
+
+
+def as_repeated(listings: Iterable[TaskListing]) -> tuple[TaskListing, ...]:
+    """Return the listings for a step that follows the one which ends their tasks."""
+    return tuple(replace(listing, is_repeated=True) for listing in listings)
 
 
 def without_listings(consequence: str, listings: Iterable[TaskListing]) -> tuple[str, list[AffectedTask]]:

@@ -109,6 +109,16 @@ class ContainerDetails:
         return {mount["Destination"]: mount["Source"] for mount in mounts if mount.get("Source")}
 
     @property
+    def layer_root(self) -> str:
+        """The directory in which the host sees the files that it has written; empty if there is none.
+
+        devicemapper mounts the layer only while the container runs.
+        """
+        if self.is_running and self.pid:  # one that restarts has none
+            return f"/proc/{self.pid}/root"
+        return str(((self.inspected.get("GraphDriver") or {}).get("Data") or {}).get("UpperDir") or "")
+
+    @property
     def restart_policy(self) -> str:
         """The name of its restart policy."""
         return str(self.inspected["HostConfig"]["RestartPolicy"]["Name"] or "no")
@@ -170,6 +180,22 @@ class InspectedContainer(DockerFact[ContainerDetails]):
     @classmethod
     def parse_installed(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[ContainerDetails]]:
         return inspected_objects(asked, fetched, ContainerDetails)
+
+
+@dataclass(frozen=True)
+class DockerVolumes(DockerFact[Mapping[str, str]]):
+    """The driver of each volume by its name, whether or not a container mounts it. That of a local one is empty."""
+
+    script = f"{IF_INSTALLED}exec docker volume ls"  # clients before 1.13 lack --format
+
+    @classmethod
+    def parse_installed(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[Mapping[str, str]]]:
+        """Return the volumes in the table; no answer if the client failed or printed no heading."""
+        if fetched.status:
+            return {}
+        _, *rows = fetched.out.splitlines()
+        volumes = {name: "" if driver == "local" else driver for driver, name in map(str.split, rows)}
+        return dict.fromkeys(asked, Found(volumes))
 
 
 @dataclass(frozen=True)

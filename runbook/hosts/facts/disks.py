@@ -3,6 +3,7 @@
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import PurePosixPath
 from typing import Self
 
 from runbook.hosts.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact
@@ -10,6 +11,7 @@ from runbook.hosts.facts.files import text_of
 from runbook.hosts.facts.host import HostFacts
 
 MOUNTS = "/proc/mounts"
+_NETWORK = re.compile(r"nfs4?|cifs|smb3|ceph|lustre|fuse\.glusterfs")
 
 
 @dataclass(frozen=True)
@@ -59,6 +61,23 @@ def read_mounts(host: HostFacts) -> dict[str, list[str]]:
     """Return the options of each mount point; of mounts at one place, the last counts. Raises FactUnknown."""
     lines = (line.split() for line in (text_of(host, MOUNTS) or "").splitlines())
     return {unescape_mount(words[1]): words[3].split(",") for words in lines}
+
+
+def locate_on_server(host: HostFacts, path: str) -> str | None:
+    """Return `SERVER:PATH` for a real path on a network file system; None for a local one. Raises FactUnknown."""
+    rows = [line.split() for line in (text_of(host, MOUNTS) or "").splitlines()]
+    mounts = {PurePosixPath(unescape_mount(row[1])): row for row in rows}
+    inner = PurePosixPath(path)
+    top = next((above for above in (inner, *inner.parents) if above in mounts), None)
+    if top is None or not _NETWORK.fullmatch(mounts[top][2]):
+        return None
+    source, _, kind, options, *_ = mounts[top]
+    server, _, export = unescape_mount(source).partition(":/")
+    if kind.startswith("nfs") and (address := re.search(r"(?:^|,)addr=([^,]+)", options)):
+        server = address[1]  # hosts may call one server by different names
+    if kind != "fuse.glusterfs" and re.fullmatch(r"(//)?(localhost|127\.[\d.]+|::1)(/.*)?", server):
+        return None  # each host is its own server
+    return f"{server}:{PurePosixPath('/', export, inner.relative_to(top))}"
 
 
 def unescape_mount(path: str) -> str:

@@ -105,6 +105,30 @@ class DirectoryEntries(_PathFact[tuple[HostFile, ...]]):
         return file
 
 
+class LinkEntries(DirectoryEntries):
+    """The entries of a directory that is no link. Links among them are not followed, so they may loop."""
+
+    script = find_script("-P", 1, content=False)
+
+
+class HasFiles(_PathFact[bool]):
+    """Whether anything but a directory is at a path, or below it."""
+
+    script = """\
+for path; do
+  if [ ! -e "$path" ]; then echo no
+  elif first=$(find -H "$path" ! -type d -printf yes -quit) || [ -n "$first" ]; then echo "${first:-no}"
+  else echo unknown
+  fi
+done"""
+    hangs_by_subject = True  # at the mount of a dead NFS server
+
+    @classmethod
+    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[bool]]:
+        words = zip(asked, fetched.out.split(), strict=True)
+        return {fact: Found(word == "yes") for fact, word in words if word in ("yes", "no")}
+
+
 def matching_files(host: HostFacts, *patterns: str) -> list[HostFile]:
     """Return the status of what each absolute pattern of the shell matches, sorted by pattern. Raises FactUnknown."""
     parents = (re.match(r"(/[^*?[]+)/[^/]*[*?[]", pattern) for pattern in patterns)

@@ -14,12 +14,13 @@ from runbook.hosts.facts import FactUnknown, HostFacts
 from runbook.hosts.facts.containers import InspectedContainer, RunningContainers
 from runbook.hosts.facts.docker import docker_daemon
 from runbook.hosts.facts.files import text_of
+from runbook.places.containers import TASK_PREFIX
 from runbook.services.registry.location import STORAGE, RegistrySettings, config_file
 from runbook.services.registry.replacement import DELETE_ENABLED, FILES, TLS, RegistryContainer
 from runbook.services.registry_web.steps import MANAGED
 from runbook.site.roles import Role
 from runbook.steps.container_drift import variables
-from runbook.steps.containers import TASK_PREFIX, ServiceContainer
+from runbook.steps.containers import ServiceContainer
 from runbook.steps.images import familiar, repository
 from runbook.views.findings import Finding, Severity
 

@@ -11,7 +11,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
-from runbook.services.common.host_data import data_volumes, host_data
+from runbook.places.volumes import data_volumes, host_data
 from runbook.services.marathon.apps.temporary import is_temporary
 from runbook.services.marathon.definitions import App, differences, hosts_of, tied_to
 from runbook.services.marathon.normal_form import docker_of, image_of, volumes_of

@@ -2,7 +2,6 @@
 
 import io
 import posixpath
-import re
 import sqlite3
 import tarfile
 from collections.abc import Callable, Collection, Generator, Iterable, Iterator
@@ -19,12 +18,13 @@ from runbook.hosts.ssh.shell import quote
 ARCHIVE_ERRORS = (BackupError, BecomeFailed, HostUnreachable, StepFailed)
 """The errors with which the archive of one host or directory fails, while others may succeed."""
 _PIECE = 1 << 16
-_LOG = re.compile(r"(^|/)(logs?/|std(out|err)\b)|[._](log|out|err)([.-][^/]*)?$")
 _LAST = "/dev/null"
 """The last path of a list shows that `find` ran to its end. Its status does not: it is 1 if a file vanishes."""
 _COUNT_HINT = "check the free space, the disks and the programs of that host, and back up again"
 
 Member = tuple[PurePosixPath, tarfile.TarInfo, Iterator[bytes] | None]
+Observer = Callable[[tarfile.TarInfo, bytes], None]
+"""Is called with each member of an archive, and the first bytes of its content."""
 
 
 def members(chunks: Iterable[bytes], name: str) -> Iterator[Member]:
@@ -43,12 +43,12 @@ def members(chunks: Iterable[bytes], name: str) -> Iterator[Member]:
             while member := archive.next():
                 archive.members.clear()  # type: ignore[attr-defined]  # it would remember every member
                 path = PurePosixPath(member.name)
-                through_link = bool(links) and not links.isdisjoint((path, *path.parents))
-                if path.is_absolute() or ".." in path.parts or member.islnk() or through_link:
+                target = PurePosixPath(member.linkname) if member.islnk() else None
+                if _may_escape(path, links) or path in links or (target and _may_escape(target, links)):
                     raise BackupError(
                         f"{name}: {member.name!r} could be unpacked outside its directory", "use another backup"
                     )
-                if member.issym():
+                if member.issym() or target in links:  # a hard link to a symbolic link is one too
                     links.add(path)
                 yield path, member, _read_content(archive, member, name) if member.isreg() else None
             while rest := cast("io.RawIOBase", archive.fileobj).read(_PIECE):  # a source reports its failure at its end
@@ -58,9 +58,12 @@ def members(chunks: Iterable[bytes], name: str) -> Iterator[Member]:
         raise BackupError(f"{name}: not a whole tar archive: {error}", "use another backup") from error
 
 
-def checked(
-    chunks: Iterable[bytes], name: str, observe: Callable[[tarfile.TarInfo], None] = lambda member: None
-) -> Iterator[bytes]:
+def _may_escape(path: PurePosixPath, links: set[PurePosixPath]) -> bool:
+    """Return whether a path leads out of the archive's directory, or through one of its symbolic `links`."""
+    return path.is_absolute() or ".." in path.parts or (bool(links) and not links.isdisjoint(path.parents))
+
+
+def checked(chunks: Iterable[bytes], name: str, observe: Observer = lambda member, head: None) -> Iterator[bytes]:
     """Yield an archive unchanged while it is parsed, and call `observe` with each member. Raises like `members`."""
     pending: list[bytes] = []
 
@@ -70,19 +73,13 @@ def checked(
             yield chunk
 
     for _, member, content in members(record_chunks(), name):
-        observe(member)
+        observe(member, next(content, b"") if content else b"")
         while True:
             yield from pending
             pending.clear()
             if not (content and next(content, b"")):
                 break
     yield from pending
-
-
-def is_log(path: str) -> bool:
-    """Return whether a file is named like a log, rotated or not."""
-    is_numbered = re.search(r"(^|/)\d+\.log$", path)  # as the data of Kafka and LevelDB
-    return bool(_LOG.search(path)) and not is_numbered
 
 
 def list_script(paths: str, excluded: Iterable[str] = ()) -> str:
@@ -94,7 +91,7 @@ def list_script(paths: str, excluded: Iterable[str] = ()) -> str:
 def counted(
     read: Callable[[], Generator[bytes]],
     name: str,
-    observe: Callable[[tarfile.TarInfo], None] = lambda member: None,
+    observe: Observer = lambda member, head: None,
 ) -> Iterator[bytes]:
     """Yield an archive while it is parsed. Raises like `members`, and StepFailed if it lacks a file of the host.
 
@@ -105,9 +102,9 @@ def counted(
     with closing(sqlite3.connect("", check_same_thread=False)) as unseen:
         unseen.execute("CREATE TABLE files (path INTEGER PRIMARY KEY, stamp)")
 
-        def note_arrival(member: tarfile.TarInfo) -> None:
+        def note_arrival(member: tarfile.TarInfo, head: bytes) -> None:
             unseen.execute("DELETE FROM files WHERE path = ?", (hash(posixpath.normpath(member.name)),))
-            observe(member)
+            observe(member, head)
 
         def is_unseen(path: str, stamp: str) -> bool:
             query = "SELECT 1 FROM files WHERE path = ? AND stamp = ?"

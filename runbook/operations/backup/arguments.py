@@ -15,6 +15,7 @@ from runbook.engine.choices import BACKUP, Choices
 from runbook.errors import BackupError, ParameterError, SigningError
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.selection import BackupSelection
+from runbook.places.place import CONTAINER, FRAMEWORK, VOLUME
 from runbook.services.marathon.normal_form import app_id
 from runbook.signing.allowed_signers import AllowedSigners
 from runbook.site import Site
@@ -52,6 +53,12 @@ def _parse_part_names(value: object) -> tuple[str, ...]:
     return names_in(value)
 
 
+def _parse_owners(value: object) -> tuple[str, ...]:
+    """Return the ids of apps, and as they are the names of other owners of data, such as `container:postgres`."""
+    names = (name if name.startswith((CONTAINER, FRAMEWORK, VOLUME)) else app_id(name) for name in names_in(value))
+    return tuple(dict.fromkeys(names))
+
+
 def _fill_default_identity(given: tuple[str, ...], info: ValidationInfo) -> tuple[str, ...]:
     """Return the `given` key files; without any, the site's `backups.identity`, if that is set."""
     identity = backup_defaults(info).identity
@@ -61,9 +68,7 @@ def _fill_default_identity(given: tuple[str, ...], info: ValidationInfo) -> tupl
 
 
 PartNames = Annotated[tuple[str, ...], PlainValidator(_parse_part_names), Metavar("PARTS")]
-AppIds = Annotated[
-    tuple[str, ...], PlainValidator(lambda value: tuple(dict.fromkeys(map(app_id, names_in(value))))), Metavar("APPS")
-]
+AppIds = Annotated[tuple[str, ...], PlainValidator(_parse_owners), Metavar("APPS")]
 
 
 def refuse(argument: str, message: str, hint: str) -> NoReturn:

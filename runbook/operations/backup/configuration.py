@@ -396,6 +396,8 @@ def _parse_archive(chunks: Iterable[bytes], name: str) -> Files:
     """Return the members of a tar archive by absolute path. Only regular files up to `_LARGEST` keep their content."""
     files = {}
     for path, member, content in members(chunks, name):
+        if member.islnk():  # this part saves each name as a file
+            raise BackupError(f"{name}: {member.name!r} could be unpacked outside its directory", "use another backup")
         owner, group = member.uname or str(member.uid), member.gname or str(member.gid)
         mode = member.mode & (0o7777 if member.isdir() else 0o777)
         attributes = {"mode": f"{mode:04o}", "owner": owner, "group": group}

@@ -1,4 +1,4 @@
-"""What `backups.exclude` leaves out: `PART`, `/APP`, `/APP:PLACE`, `znodes:/PATH` and `software:NAME`."""
+"""What `backups.exclude` leaves out: `PART`, `OWNER`, `OWNER:PLACE`, `znodes:/PATH` and `software:NAME`."""
 
 from collections.abc import Iterable
 from fnmatch import fnmatchcase

@@ -12,7 +12,7 @@ from runbook.hosts.facts.fact import FactUnknown
 from runbook.hosts.facts.files import PathStatus, RealPath
 from runbook.hosts.facts.packages import OwningPackage
 from runbook.hosts.facts.paths import HostFile
-from runbook.operations.backup.archives import is_log
+from runbook.places.files import is_log
 from runbook.site import Site
 from runbook.steps.installing import from_packages
 

@@ -80,6 +80,8 @@ class Part(ABC):
     """
 
     name: ClassVar[str]
+    companions: Collection[str] | None = None
+    """The names of all parts of the backup that is being made; None for all. The run sets it."""
 
     def __init__(self, hosts: Hosts, selection: BackupSelection) -> None:
         self.hosts = hosts

@@ -21,17 +21,17 @@ from runbook.operations.backup.addresses import ENTRY as ADDRESSES
 from runbook.operations.backup.arguments import AppIds, BackupSource, PartNames, about, build_item_filters, refuse
 from runbook.operations.backup.conclusions import restored_lines
 from runbook.operations.backup.data.beside import DataBeside
-from runbook.operations.backup.data.places import HostPlaces
 from runbook.operations.backup.database.beside import DatabaseBeside, objection_to_name
 from runbook.operations.backup.moments import EarlierBackups, TypedMoment, ages, span
 from runbook.operations.backup.part import Part, RestorablePart
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.restore_run import RestoreRun
-from runbook.operations.backup.saving import applicable
+from runbook.operations.backup.saving import applicable, warn_of_damage
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.undo import UNTOUCHED, NothingToUndo, Undo, interrupted
 from runbook.operations.backup.znodes.others import OtherTrees, list_saved
 from runbook.operations.operation import Operation
+from runbook.places.host_paths import HostPaths
 from runbook.records.conclusion import Conclusion
 from runbook.run.chapter import section
 from runbook.site.arguments import HostNames, Metavar, Names, StoreDirectory
@@ -215,7 +215,7 @@ class Restore(Operation):
         if arguments.save_to:
             refuse("save_to", "a restore with --into overwrites nothing, so it saves nothing", "remove --save-to")
         if arguments.data:
-            if objection := HostPlaces(self.site).objection_to(arguments.into):
+            if objection := HostPaths(self.site).objection_to(arguments.into):
                 refuse("into", f"{arguments.into}: {objection}", "name a new absolute path, such as /srv/wiki-before")
             return
         if objection := objection_to_name(arguments.into):
@@ -358,6 +358,7 @@ class Restore(Operation):
                 self._backup.require([ADDRESSES, *(name for part in parts for name in part.needs(self._backup))])
                 self._checked = parts
             except BackupError as error:
+                warn_of_damage(self.arguments.store(), self._backup.manifest.site)
                 self._checked = error
         if isinstance(self._checked, BackupError):
             raise self._checked

@@ -2,7 +2,7 @@
 
 import os
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -22,6 +22,8 @@ from runbook.operations.backup import conclusions, loss_findings, lost_store
 from runbook.operations.backup.addresses import ENTRY as ADDRESSES
 from runbook.operations.backup.addresses import save_addresses
 from runbook.operations.backup.arguments import AppIds, BackupSource, PartNames, about, refuse
+from runbook.operations.backup.data.fate_table import list_fate_lines, tabulate_fates
+from runbook.operations.backup.data.part import DataPart
 from runbook.operations.backup.part import Part
 from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.selection import BackupSelection
@@ -35,10 +37,11 @@ from runbook.site.arguments import KeyFiles, OperationArguments, RequiredStore
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter, Recipients, Store
 from runbook.store.choosing import last
+from runbook.store.damage import StoreDamage
 from runbook.store.directory import StoreDirectory
 from runbook.store.layout import MARKER
 from runbook.store.ledger import LossLedger, VanishedStore
-from runbook.store.proofs import ProofResult, keep_proofs
+from runbook.store.proofs import ProofResult, keep_proofs, list_provable
 from runbook.views.findings import Finding
 from runbook.views.tables import Table
 
@@ -63,6 +66,12 @@ def list_due_parts(site: Site) -> list[str]:
 def record_failure(host: str, step: str, error: RunbookError) -> None:
     failed = Status.UNREACHABLE if isinstance(error, SILENT) else Status.FAILED
     StepResult(host, step, failed, str(error)).record()
+
+
+def warn_of_damage(store: StoreDirectory, site: str) -> None:
+    """Emit a warning that names the site's backups which need a file that some run has found damaged."""
+    if damage := StoreDamage.find(store, site):
+        emit_note(Note.warning(f"the store is damaged: {damage}; {damage.hint}"))
 
 
 def announce(step: str, done: int = 0, total: int = 0) -> None:
@@ -115,7 +124,10 @@ def save_parts(
 
 
 class BackUp(Operation):
-    """Save a cluster to a directory of this machine. It changes nothing on the cluster."""
+    """Save a cluster to a directory of this machine.
+
+    It changes nothing on the cluster, except for what `backups.before_copy` and `backups.pause` ask for.
+    """
 
     number = "backup"
     title = "Back up"
@@ -174,6 +186,8 @@ class BackUp(Operation):
     def save(self) -> Table | CheckResult:
         """Save the parts and return their results. In mode `verify`, check the last such backup instead.
 
+        A plan returns a table with the `owner`, `host`, `path`, `size` and `fate` of every place that may have data.
+
         Raises BackupError. If a part or an item fails, the others are saved, and the backup is marked as partial.
         If the store of the site's earlier backups is gone, the backup is made in a new one, and the section fails.
         So does each later one, until a person accepts that.
@@ -186,10 +200,10 @@ class BackUp(Operation):
         # In the reverse order of restoring: the image of each app that is saved was pushed before.
         parts = [kind(self.hosts(), self._selection) for kind in reversed(PARTS) if kind.name in self._chosen]
         parts.sort(key=lambda part: part.name == "data")  # last, because it takes only the room that the others leave
+        for part in parts:
+            part.companions = self._chosen
         if self.mode is Mode.PLAN:
-            lines = conclusions.part_lines([self._record_preview(part) for part in parts])
-            Conclusion(f"Nothing was saved yet. A backup would go to {self._root}", lines, covers_changes=True).record()
-            return self.changes()
+            return self._preview(parts)
         is_new = not os.path.lexists(self._root / MARKER)
         store = Store.create(self._root)
         if is_new:
@@ -199,6 +213,7 @@ class BackUp(Operation):
             writer.uncovered += [conclusions.UNSELECTED + name for name in self._present if name not in self._chosen]
             backup = save_parts(writer, self.site, {part.name: part.save for part in parts}, self.directory.name)
             alarms = self._update_loss_ledger(store)
+        warn_of_damage(store, self.site.name)
         manifest = backup.manifest
         for text in manifest.uncovered:
             emit_note(Note.detail(f"not covered: {text}"))
@@ -218,6 +233,15 @@ class BackUp(Operation):
         sizes = f"{size(manifest.size)}, of which {size(writer.new_bytes)} are new"
         emit_note(Note.detail(f"backup {backup.id} is complete: {sizes}"))
         return self.changes()
+
+    def _preview(self, parts: Sequence[Part]) -> Table:
+        """Record what each part would save. Return the fate of each place with data, or without that part, the rows."""
+        lines = conclusions.part_lines([self._record_preview(part) for part in parts])
+        saver = next((part.saver for part in parts if isinstance(part, DataPart)), None)
+        if saver:
+            lines += list_fate_lines(saver.fates, saver.usage)
+        Conclusion(f"Nothing was saved yet. A backup would go to {self._root}", lines, covers_changes=True).record()
+        return tabulate_fates(saver.fates, saver.usage) if saver else self.changes()
 
     def _record_lost_store(self, store: Store) -> None:
         """If a record saved a backup here, but the store has none, warn and enter that in its ledger. Raises
@@ -279,6 +303,7 @@ class BackUp(Operation):
         faults = backup.faults()
         text = f"{backup.id}: {plural(len(backup.names()), 'file')}, {len(faults) or 'none'} damaged"
         table = pd.DataFrame(faults.items(), columns=["file", "fault"]) if faults else None
+        warn_of_damage(store, self.site.name)
         return CheckOutcome(not faults, text, table, "make a new backup", final=True)
 
 
@@ -298,7 +323,8 @@ class ProveBackup(Operation):
         self._kinds = [kind for kind in PARTS if kind.prove is not Part.prove]
         # The parts without a proof do not count for `last`: a dead host must not keep a new dump from being proved.
         backups = self.arguments.history(self.site)
-        newest = {kind.name: backup for kind in self._kinds if (backup := last(backups, [kind.name], {}))}
+        candidates = {kind.name: last(backups, [kind.name], {}) for kind in self._kinds}
+        newest = {part: item for part, item in candidates.items() if item and part in list_provable(item.manifest)}
         by_date = sorted(newest, key=lambda name: newest[name].manifest.started)
         self._backup = self.arguments.find(self.site, by_date[-1:], choices=self.choices)
         self._newest = newest if self.arguments.backup == "last" else {}
@@ -314,7 +340,7 @@ class ProveBackup(Operation):
         A plan only checks the files. Raises BackupError, and StepFailed if a part differs or could not be tried.
         """
         backup = self._backup
-        kinds = [kind for kind in self._kinds if kind.name in backup.manifest.parts]
+        kinds = [kind for kind in self._kinds if kind.name in list_provable(backup.manifest)]
         self._warn_of_other_backups()
         if self.mode is Mode.PLAN:
             return self._check_files_only([kind.name for kind in kinds])
@@ -359,6 +385,7 @@ class ProveBackup(Operation):
     def _find_damaged_parts(self) -> dict[str, CheckOutcome]:
         """Read every file, and return an outcome for each part that needs a damaged one."""
         faults = self._backup.faults()
+        warn_of_damage(self.arguments.store(), self._backup.manifest.site)
         outcomes = {}
         for part in self._backup.manifest.parts:
             if own := [f"{name}: {text}" for name, text in faults.items() if name.startswith((f"{part}/", ADDRESSES))]:

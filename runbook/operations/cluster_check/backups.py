@@ -1,4 +1,4 @@
-"""Check whether the cluster could be rebuilt from its backups. Only the manifests are read, so no key is needed."""
+"""Check whether the cluster could be rebuilt from its backups. It reads the manifests, and needs no key."""
 
 import shutil
 from collections.abc import Iterator, Sequence
@@ -23,9 +23,10 @@ from runbook.operations.backup.software.part import SoftwarePart
 from runbook.operations.backup.standing import RestoreStanding
 from runbook.store import Backup, Store, choosing
 from runbook.store.attempts import unfinished_restores
+from runbook.store.damage import StoreDamage
 from runbook.store.ledger import LossLedger
 from runbook.store.manifest import CLOCK_SKEW
-from runbook.store.proofs import ProofResult, proofs_of, refuted
+from runbook.store.proofs import ProofResult, list_provable, proofs_of, refuted
 from runbook.views.findings import Finding, Severity
 
 MAKE = "run `runbook backup SITE` (with --directory DIR unless backups.store is set)"
@@ -64,6 +65,9 @@ def findings(hosts: Hosts, limits: Thresholds, now: datetime) -> Iterator[Findin
         cause = "a backup is dated in the future"
         finding = Finding("", cause, first(future, 3), hint, Severity.WARNING, id="backup.dated-in-future")
         yield replace(finding, items=tuple(future))
+    if damage := StoreDamage.find(store, hosts.site.name):
+        finding = Finding("", "backups are damaged", str(damage), damage.hint, Severity.WARNING, id="backup.damaged")
+        yield replace(finding, items=damage.backups)
     yield from report_space(store, readable)
     yield from _report_unfinished_restores(store, hosts.site.name)
     try:
@@ -138,7 +142,7 @@ def _judge_part_backups(
         yield finding
     if part in refuted(last):  # a later proof of an older backup must not hide this
         yield _judge_last_proof(part, [last], limits, now)
-    elif kind.prove is not Part.prove:
+    elif part in list_provable(last.manifest):
         yield _judge_last_proof(part, backups, limits, now)
 
 

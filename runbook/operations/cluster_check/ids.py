@@ -16,6 +16,7 @@ OWN_IDS = (
     "authentication.unknown",
     "authentication.zookeeper-open",
     "backup.content-lost",
+    "backup.damaged",
     "backup.dated-in-future",
     "backup.last-recent",
     "backup.last-too-old",

@@ -10,13 +10,14 @@ from enum import StrEnum
 import pandas as pd
 
 from runbook.cluster.cluster import Cluster
-from runbook.services.common.host_data import Storage
+from runbook.places.volumes import Storage
 from runbook.services.marathon.apps.capacity import ClusterCapacity, Shortage, SlaveFit
-from runbook.services.marathon.apps.image_volumes import find_image_volumes
+from runbook.services.marathon.apps.task_data import TaskData, find_data_on_hosts, find_task_data
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.tables import Task
+from runbook.services.mesos.model import TaskRecord
 from runbook.services.mesos.questions import slave_registrations
 from runbook.services.mesos.registrations import Registrations
 from runbook.site import Site
@@ -88,8 +89,8 @@ def data_at_stake(moves: Iterable[TaskMove]) -> list[str]:
 class DrainForecast:
     """A model of the slaves and their tasks, from which `drain` removes one slave after the other.
 
-    `marathon` is asked for its role and version, if the placement depends on them. With `site`, a drained host
-    is read for the data in its tasks' image volumes.
+    `marathon` is asked for its role and version, if the placement depends on them. With `site`, the containers
+    of a drained host are surveyed for data.
     """
 
     def __init__(
@@ -153,23 +154,32 @@ class DrainForecast:
             return []
         self._drained.add(self._ids[host])
         leaving = [task for task in self._tasks.values() if task.slave_id == self._ids[host]]
-        found = find_image_volumes(self._site, self.apps, leaving) if self._site else {}
+        foreign = [task for task in self._foreign if task.slave_id == self._ids[host]]
+        found = self._survey_tasks(host, leaving, foreign)
         moves = []
         for name in sorted({task.app for task in leaving}):
             app = self.apps[name]
             volumes = {str(volume) for task in leaving if task.app == name for volume in found.get(task.id, ())}
             moves += self._drain_app(host, app, (instances or {}).get(name, app.instances), volumes)
         reason = "no app of Marathon lists it on this slave: its framework decides whether to start it again"
-        for task in (task for task in self._foreign if task.slave_id == self._ids[host]):
-            moves.append(
-                TaskMove(host, task.framework or "", task.id, Effect.STOPS, "", reason, task.data, bool(task.data))
-            )
+        for task in foreign:
+            data = tuple(sorted({*task.data, *map(str, found.get(task.id, ()))}))
+            moves.append(TaskMove(host, task.framework or "", task.id, Effect.STOPS, "", reason, data, bool(data)))
         return moves
+
+    def _survey_tasks(self, host: str, tasks: Sequence[MarathonTask], foreign: Sequence[TaskRecord]) -> TaskData:
+        """Return what the successors of a host's tasks would lack, beyond what their definitions show."""
+        if self._site is None:
+            return {}
+        found = find_task_data(self._site, self.apps, tasks, self.apps)
+        if in_docker := [task.id for task in foreign if task.in_docker]:
+            found |= find_data_on_hosts(self._site, {host: in_docker}, {})
+        return found
 
     def _drain_app(self, host: str, app: MarathonApp, instances: int, found: set[str]) -> list[TaskMove]:
         """Return the prediction for each task of one app on a host, and move or remove these tasks in the model.
 
-        `found` describes the data in the image volumes of these tasks, which no successor gets.
+        `found` describes the data that only the containers of these tasks show, and that their successors would lack.
         """
         tasks = [task for task in self._tasks.values() if task.app == app.id]
         on_host = [task for task in tasks if task.slave_id == self._ids[host]]

@@ -24,6 +24,7 @@ from runbook.engine.first_pass import require_fresh_facts
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
 from runbook.errors import ServiceError
+from runbook.places.containers import TASK_PREFIX
 from runbook.services.docker.client import UNKNOWN_POLICY, ContainerRecord, DaemonState, daemon_states, logs_frame
 from runbook.services.docker.workload import AWAITED, FORGET, Awaited, RunningContainer
 from runbook.services.marathon.apps.next_start import MissingImage, find_missing_images
@@ -32,7 +33,6 @@ from runbook.services.marathon.normal_form import docker_of
 from runbook.services.marathon.questions import defined_apps, listed_tasks
 from runbook.services.mesos.host_names import host_names
 from runbook.site import HostParameters, Site
-from runbook.steps.containers import TASK_PREFIX
 from runbook.views.cells import flag_cell
 
 RETURNING = frozenset({"always", "unless-stopped", UNKNOWN_POLICY})

@@ -28,10 +28,10 @@ from runbook.hosts.facts.files import FileText
 from runbook.hosts.facts.processes import TASK_ID
 from runbook.hosts.facts.system import Clock, Platform, support_for
 from runbook.hosts.facts.units import NO_UNIT, Unit
+from runbook.places.containers import TASK_PREFIX
 from runbook.secrets import mask
 from runbook.secrets.logs import list_secrets, mask_log
 from runbook.services.docker.workload import AWAITED, Awaited, RunningContainer
-from runbook.steps.containers import TASK_PREFIX
 
 STEADY = 10
 """Seconds after which a container counts as started: one that crashes again and again is running most of the time.

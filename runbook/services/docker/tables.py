@@ -17,6 +17,7 @@ from runbook.hosts.facts.docker import UNIT
 from runbook.hosts.facts.images import ListedImage, ListedImages
 from runbook.hosts.facts.packages import PackageFiles
 from runbook.hosts.facts.units import NO_UNIT, Unit
+from runbook.places.containers import TASK_PREFIX
 from runbook.services.docker.client import (
     NOT_INSTALLED,
     EngineInfo,
@@ -30,7 +31,6 @@ from runbook.services.docker.steps import needed_images, packaged_unit
 from runbook.services.marathon.model import MarathonTask
 from runbook.site import HostParameters, ImageParameters, Site
 from runbook.site.values import with_tag
-from runbook.steps.containers import TASK_PREFIX
 from runbook.steps.images import archived_id, by_tag_only, familiar
 from runbook.steps.units import PackagedUnit, UnitFile
 from runbook.views.cells import NO_COUNT, NO_SPAN, SPAN, Cell, to_cells

@@ -20,20 +20,18 @@ from runbook.hosts.facts.files import text_of
 from runbook.hosts.facts.processes import TASK_ID
 from runbook.hosts.facts.units import NO_UNIT, Unit
 from runbook.hosts.ssh.state_directory import state_path
-from runbook.services.common.host_data import host_data
+from runbook.places.containers import APP_ID, TASK_PREFIX
+from runbook.places.volumes import data_volumes
 from runbook.services.marathon.apps.drill_kills import RESTARTED
-from runbook.steps.containers import TASK_PREFIX
 
 # what a restart ends
-
-_APP_ID = "MARATHON_APP_ID"
 
 
 @dataclass(frozen=True)
 class Workload:
     """The running containers of a host, sorted, each as `NAME (IMAGE)`.
 
-    data: what they keep outside their sandboxes, by container; None for one that could not be inspected.
+    data: what they write to that outlasts them, by container; None for one that could not be inspected.
     apps: the id of the app, by container, for the tasks of Marathon.
     tied: the services that systemd restarts together with Docker.
     listed: Docker answered. silent: it runs but did not answer, so its containers are unknown. Neither: it is stopped.
@@ -61,8 +59,9 @@ class Workload:
         apps = {}
         for container in data:
             if isinstance(answer := host[inspections[container]], Found):
-                data[container] = host_data(answer.value.inspected)
-                if app := answer.value.environment.get(_APP_ID):
+                lasting = (volume for volume in data_volumes(answer.value.inspected) if not volume.ends_with_container)
+                data[container] = tuple(sorted(set(map(str, lasting))))
+                if app := answer.value.environment.get(APP_ID):
                     apps[container] = app
         report = host[DockerInfo()]
         live_restore = isinstance(report, Found) and report.value.values.get("Live Restore Enabled") == "true"
@@ -94,13 +93,14 @@ class Workload:
     @property
     def listing(self) -> TaskListing:
         """The containers that `str()` names."""
-        return TaskListing(str(self), tuple(map(self._describe_container, self.containers)), "the containers below")
+        rows = tuple(map(self._describe_container, self.containers))
+        return TaskListing(str(self), rows, "the containers below", is_partial=self.silent)
 
     def _describe_container(self, container: str) -> AffectedTask:
         """Return a container's row for a gate: its name, its app if it is a task, and the data that it keeps."""
         app, data = self.apps.get(container, ""), self.data.get(container)
         is_task = bool(app) or container.startswith(TASK_PREFIX)
-        fate = "the data stays on that host" if is_task and data else ""
+        fate = "that stays on the host" if is_task and data else ""
         name = container if is_task else container.partition(" ")[0]
         return AffectedTask(name, app, (UNKNOWN_DATA,) if data is None else data, fate=fate, is_container=not is_task)
 
@@ -164,7 +164,7 @@ class RunningContainer:
 
     @classmethod
     def of(cls, container: ContainerDetails) -> Self:
-        task, app = container.environment.get(TASK_ID, ""), container.environment.get(_APP_ID, "")
+        task, app = container.environment.get(TASK_ID, ""), container.environment.get(APP_ID, "")
         return cls(container.name, container.restart_policy, container.inspected["Config"]["Image"], task, app)
 
     @classmethod
@@ -172,7 +172,7 @@ class RunningContainer:
         """Read `/NAME POLICY IMAGE`, which variables may follow. The policy may be empty."""
         name, restart, image, *rest = line.split(" ")
         variables = dict(word.partition("=")[::2] for word in rest)
-        task, app = variables.get(TASK_ID, ""), variables.get(_APP_ID, "")
+        task, app = variables.get(TASK_ID, ""), variables.get(APP_ID, "")
         return cls(name.removeprefix("/"), restart or "no", image, task, app)
 
     def __str__(self) -> str:

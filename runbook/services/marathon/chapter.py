@@ -21,10 +21,10 @@ from runbook.errors import ApplyFailed, CheckFailed, DeploymentFailed, GateRefus
 from runbook.events import Note, emit_note
 from runbook.hosts.facts import Found, Missing
 from runbook.hosts.facts.packages import InstalledPackage
+from runbook.places.volumes import host_data
 from runbook.run.chapter import section
 from runbook.services.common.daemon.containers import refuse_containers
 from runbook.services.common.drills import distinct_settings, value_in_use, why_off
-from runbook.services.common.host_data import host_data
 from runbook.services.common.sections import if_available, record_unavailable, selected_for, skipped
 from runbook.services.marathon.apps import checks as app_checks
 from runbook.services.marathon.apps import temporary

@@ -17,13 +17,14 @@ from runbook.engine.restartable import Restartable
 from runbook.engine.results import ApplyResult
 from runbook.engine.step import FactStep
 from runbook.errors import RunbookError
+from runbook.hosts.facts import HostFacts
 from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.refusals import steps_by_host
 from runbook.services.common.daemon.reverting import with_reverted_flags
 from runbook.services.common.http.client import Timeouts
 from runbook.services.marathon import guards
-from runbook.services.marathon.apps import next_start
+from runbook.services.marathon.apps import ended_tasks, next_start
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.instances import stalls, steps
 from runbook.services.marathon.instances.checks import Instances
@@ -192,3 +193,6 @@ class MarathonDaemon(Daemon):
 
     def require_successors(self, host: str, change: Change) -> None:
         next_start.require_successors(self.site, host, change)
+
+    def guard_data(self, host: HostFacts, change: Change) -> Change:
+        return ended_tasks.guard_data(self.site, host, change)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
-from runbook.services.common.host_data import DataVolume, Storage, data_volumes, host_data
+from runbook.places.volumes import DataVolume, Storage, data_volumes, host_data
 from runbook.services.marathon import normal_form
 from runbook.services.marathon.constraints import Constraint
 from runbook.services.marathon.normal_form import HealthCheck, Json, UpgradeStrategy

@@ -18,7 +18,7 @@ import msgspec
 from msgspec.structs import force_setattr
 
 from runbook.errors import UnexpectedAnswer
-from runbook.services.common.host_data import host_data, with_data
+from runbook.places.volumes import host_data, with_data
 from runbook.services.common.http.client import Answer
 from runbook.site.ports import PortRanges
 from runbook.site.resources import scalar, show
@@ -170,7 +170,12 @@ class TaskRecord(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     @property
     def data(self) -> tuple[str, ...]:
         """What it writes outside its sandbox, as `host_data` describes it."""
-        return host_data({"container": _decode_field(self.container)})
+        return host_data(self.definition)
+
+    @property
+    def definition(self) -> Mapping[str, Any]:
+        """Its container and volumes, in the form of a TaskInfo."""
+        return {"container": _decode_field(self.container)}
 
     @property
     def addresses(self) -> Iterator[str]:

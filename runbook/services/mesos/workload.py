@@ -23,8 +23,8 @@ from runbook.hosts.facts.containers import ContainerDetails, InspectedContainer,
 from runbook.hosts.facts.processes import Environments, Process
 from runbook.hosts.facts.system import ReaderId
 from runbook.hosts.facts.units import NO_UNIT, Unit
+from runbook.places.volumes import host_data, with_data
 from runbook.secrets import mask
-from runbook.services.common.host_data import host_data, with_data
 
 WORKLOAD_FACTS = (ReaderId(), Environments(), Unit("docker"), RunningContainers())
 """The facts with which `MesosWorkload.read` begins."""

@@ -21,7 +21,7 @@ from runbook.engine.checks import NOT_ANSWERING, CheckOutcome
 from runbook.engine.hosts import Hosts
 from runbook.errors import LoginRefused, NotFound, NotReady, RunbookError
 from runbook.hosts.ssh.silence import list_silent_hosts
-from runbook.services.common.host_data import SANDBOX
+from runbook.places.volumes import SANDBOX
 from runbook.services.marathon.apps.completeness import is_rolled_out, task_counts
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.model import MarathonTask, seconds

@@ -11,7 +11,7 @@ from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.engine.hosts import Hosts
 from runbook.hosts.facts.files import PathStatus
-from runbook.services.common.host_data import host_data
+from runbook.places.volumes import host_data
 from runbook.services.marathon.apps.data import MOVE_DATA, AppTransition
 from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.client import Marathon

@@ -23,9 +23,9 @@ from runbook.errors import RunbookError
 from runbook.events import Note, emit_note
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.ssh.shell import quote
+from runbook.places.volumes import data_volumes, host_data
 from runbook.secrets import mask
 from runbook.services.common.drills import RememberedDrill
-from runbook.services.common.host_data import data_volumes, host_data
 from runbook.services.common.sections import skipped
 from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.apps.drill_kills import note_kill

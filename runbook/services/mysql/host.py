@@ -13,7 +13,7 @@ from runbook.hosts.facts.docker import docker_daemon
 from runbook.hosts.facts.files import DirectoryEntries
 from runbook.hosts.facts.images import InspectedImage
 from runbook.hosts.facts.processes import TASK_ID, variables
-from runbook.services.common.host_data import is_host_access
+from runbook.places.system import is_host_own
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.mysql import data_version
 from runbook.services.mysql.steps import data_host
@@ -167,7 +167,7 @@ class DataHost:
 
 def shares(mount: str, directory: str) -> bool:
     """Return whether a writable mount uses a data directory. An agent's mount of the whole host does not."""
-    return overlap(mount, directory) and not is_host_access(mount)
+    return overlap(mount, directory) and not is_host_own(mount)
 
 
 def overlap(path: str, other: str) -> bool:

@@ -13,7 +13,7 @@ from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.errors import ConnectionCut, LoginRefused, NotFound, NotReady, ServiceError
 from runbook.hosts.presence import Presence, presence_of
-from runbook.services.common.host_data import host_data
+from runbook.places.volumes import host_data
 from runbook.services.marathon.questions import app_if_deployed
 from runbook.services.marathon.tables import placed_tasks
 from runbook.services.mysql.checks import Placement

@@ -10,7 +10,7 @@ from functools import partial
 from runbook.engine.hosts import Hosts
 from runbook.hosts.facts import HostFacts, Unknown
 from runbook.hosts.facts.files import PathStatus
-from runbook.services.common.host_data import Storage, data_volumes
+from runbook.places.volumes import Storage, data_volumes
 from runbook.services.marathon.definitions import App, tied_to
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.mesos.host_names import host_names

@@ -17,7 +17,7 @@ from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import Hosts
 from runbook.errors import RunbookError, ServiceError
-from runbook.services.common.host_data import host_data
+from runbook.places.volumes import host_data
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.definitions import App, hosts_of, tied_to

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from runbook.services.common.host_data import DataVolume, Storage, data_volumes
+from runbook.places.volumes import DataVolume, Storage, data_volumes
 from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.definitions import App, tied_to
 from runbook.services.marathon.normal_form import docker_of, image_of, upgrade_strategy, volumes_of

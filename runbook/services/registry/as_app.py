@@ -3,7 +3,7 @@
 Source: 'Configuring a registry' of docker/distribution.
 """
 
-from runbook.services.common.host_data import data_volumes
+from runbook.places.volumes import data_volumes
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.normal_form import image_of
 from runbook.services.registry.location import STORAGE

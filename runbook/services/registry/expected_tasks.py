@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from runbook.errors import ServiceError
+from runbook.places.containers import TASK_PREFIX
 from runbook.services.docker.workload import Workload
 from runbook.services.marathon.apps.completeness import is_rolled_out
 from runbook.services.marathon.apps.listing import AppListing
@@ -17,7 +18,6 @@ from runbook.services.marathon.normal_form import app_id, image_of
 from runbook.services.mysql.steps import mysql_app, slave_hostname
 from runbook.site import HostParameters, Site
 from runbook.site.app_chapters import own_apps
-from runbook.steps.containers import TASK_PREFIX
 
 
 @dataclass(frozen=True)

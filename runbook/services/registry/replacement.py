@@ -16,10 +16,11 @@ from runbook.hosts.facts.containers import InspectedContainer, RunningContainers
 from runbook.hosts.facts.docker import DockerInfo
 from runbook.hosts.facts.files import PathStatus, RealPath
 from runbook.hosts.ssh.shell import quote
+from runbook.places.containers import TASK_PREFIX
 from runbook.services.registry.location import LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings
 from runbook.services.versions.routes import registry_notes
 from runbook.steps.container_drift import variables
-from runbook.steps.containers import TASK_PREFIX, Container, ServiceContainer
+from runbook.steps.containers import Container, ServiceContainer
 
 FILES = "/etc/registry"
 """The directory of certificate, key and htpasswd, on the host and in the container."""

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import cache
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from tempfile import TemporaryDirectory
 from typing import Any, NoReturn, cast
 from unittest.mock import patch
@@ -56,6 +56,7 @@ from runbook.hosts.ssh.sudo import SUDO_TEXT
 from runbook.hosts.ssh.uploads import placing
 from runbook.operations.backup import configuration as backup_configuration
 from runbook.operations.backup.data import directory as backup_data
+from runbook.operations.backup.data import layer, settling
 from runbook.operations.backup.data.mount_point import MountedDirectory
 from runbook.operations.backup.data.single_file import AppFile
 from runbook.operations.backup.data.volumes import create_volume_script
@@ -576,6 +577,11 @@ def _streamed_data(site: Site) -> Mapping[str, str]:
         "archive of the configuration": backup_configuration.archive_script(site),
         "restore of a configuration file": RESTORED_FILE.script(WRITES[0]),
         "archive of a data directory": BEATING + directory.archive_script(listed=True),
+        "archive of a layer": BEATING + layer.layer_script("/proc/1/root", [PurePosixPath("a b")]),
+        "export of a container": layer.export_script(ID),
+        "pause of containers": settling.pause_script([ID], 60),
+        "command before a copy": with_input(settling.command_script(ID)),
+        "label of a mount point": with_input(mounted.label_script()),
         "creation of a volume": with_input(create_volume_script("pages")),
         "archive of a data file": BEATING + AppFile("node1", "/opt/a b").archive_script(),
         "end of a restore in a mount point": with_input(mounted.unmark_script()),

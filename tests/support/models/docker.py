@@ -80,7 +80,8 @@ def add_container(
         "Name": f"/{name}",
         "Config": {"Image": image, "Env": [f"MARATHON_APP_ID={app}"] if app else None},
         "HostConfig": {"RestartPolicy": {"Name": restart}, "Memory": memory},
-        "State": {"Restarting": False, "OOMKilled": False, "StartedAt": _EPOCH, **state},
+        "State": {"Running": status == "Up", "Pid": 0, "Restarting": False, "OOMKilled": False, "StartedAt": _EPOCH}
+        | state,
         "Mounts": list(mounts or ()),
     }
     details = Unknown("devmapper: no device") if mounts is None else ContainerDetails(inspected)

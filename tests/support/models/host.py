@@ -10,7 +10,8 @@ import pytest
 from runbook.engine.change import Change
 from runbook.engine.step import FactStep
 from runbook.hosts.facts import Found, HostFacts, Missing, Unknown
-from runbook.hosts.facts.containers import AllContainers, RunningContainers
+from runbook.hosts.facts.container_files import LayerChanges
+from runbook.hosts.facts.containers import AllContainers, DockerVolumes, RunningContainers
 from runbook.hosts.facts.fact import AnyFact, FactAnswer
 from runbook.hosts.facts.files import (
     DirectoryEntries,
@@ -18,6 +19,7 @@ from runbook.hosts.facts.files import (
     FileEnds,
     FileText,
     FileTree,
+    HasFiles,
     IsShellScript,
     PathStatus,
     RealPath,
@@ -144,6 +146,11 @@ class ModelHost:
                 return (file := self._file(path)) and replace(file, content=None)
             case FileTree(path) | DirectoryEntries(path):
                 return self._file(path) and self._below(path, fact.depth)
+            case HasFiles(path):
+                below = (file for name, file in self.files.items() if f"{name}/".startswith(f"{path.rstrip('/')}/"))
+                return any(file.kind != "directory" for file in below)
+            case LayerChanges() | DockerVolumes():
+                return {}
             case FileDigest(path):
                 return (file := self._file(path)) and hashlib.sha256(file.data).hexdigest()
             case FileEnds(path):

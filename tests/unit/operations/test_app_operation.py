@@ -64,7 +64,7 @@ class OneApp:
 def web(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[OneApp]:
     slaves = capacity_of({"slaves": [{"id": "S", "hostname": "127.0.0.1", "resources": {}}], "frameworks": []})
     monkeypatch.setattr(tenacity, "stop_after_delay", lambda _: tenacity.stop_after_attempt(1))
-    monkeypatch.setattr("runbook.services.marathon.apps.data.find_image_volumes", lambda *_: {})
+    monkeypatch.setattr("runbook.services.marathon.apps.data.find_task_data", lambda *_: {})
     monkeypatch.setattr("runbook.operations.app.steps.slaves_of", lambda site: slaves)
     monkeypatch.setattr(
         "runbook.operations.app.chapter.remove_unused_secrets", lambda hosts, *_: ApplyResult("", hosts.mode, ())

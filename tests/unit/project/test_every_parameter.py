@@ -376,7 +376,7 @@ CASES: dict[str, Case] = {
     **of_steps("marathon", zk_path="/other", libprocess_port=9190, zk_digest=FIRST),
     "marathon.disposable_volumes": Case(
         ["/web:/cache"], of_site(lambda site: site.marathon.disposable_volumes)
-    ),  # test_image_volumes.py
+    ),  # test_task_data.py
     "marathon.credentials": Case(FIRST, marathon_client),
     "marathon.https_port": Case(8444, marathon_client, HTTPS),
     "marathon.disable_http": Case(True, marathon_client, HTTPS),
@@ -444,6 +444,10 @@ CASES: dict[str, Case] = {
     "backups.recipients": Case(["second.pub"], backup, BACKUPS),
     "backups.identity": Case("backup.key", of_site(restore), BACKUPS),
     "backups.exclude": Case(["software"], backup, BACKUPS),
+    "backups.before_copy": Case(
+        {"/web": "sync"}, of_site(lambda site: site.backups.before_copy)
+    ),  # test_backup_fates.py
+    "backups.pause": Case({"/web": 5}, of_site(lambda site: site.backups.pause)),  # test_backup_fates.py
     "backups.volatile": Case(["shop.j*"], of_site(volatile)),
     "backups.lock_tables": Case(True, backup, BACKUPS),
     **{

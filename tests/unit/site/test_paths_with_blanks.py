@@ -18,8 +18,8 @@ from runbook.hosts.facts.disks import Disk
 from runbook.hosts.ssh.shell import quote
 from runbook.overview import checks
 from runbook.overview.host_report import HostReport
+from runbook.places.volumes import host_data
 from runbook.services.common.daemon.start_script import Shell
-from runbook.services.common.host_data import host_data
 from runbook.services.mesos.workload import MesosWorkload
 from runbook.services.mysql.host import shares
 from runbook.services.mysql.steps import mysql_app

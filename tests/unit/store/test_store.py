@@ -202,8 +202,8 @@ def test_directories_that_are_not_safe_are_refused(store: Store, tmp_path: Path)
     store.root.chmod(0o755)
     with pytest.raises(BackupError, match="others can enter it"):
         save(store, Recipients())
-    (store.root / "store.json").write_text('{"format": 4}')
-    with pytest.raises(BackupError, match="format 4"):
+    (store.root / "store.json").write_text('{"format": 5}')
+    with pytest.raises(BackupError, match="format 5"):
         Store.open(store.root)
 
 

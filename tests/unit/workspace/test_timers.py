@@ -40,7 +40,7 @@ SYSTEMD_219 = {
     "Install": {"WantedBy"},
 }
 """Some directives of src/core/load-fragment-gperf.gperf.m4 at the tag v219. It lacks RandomizedDelaySec."""
-PARTS: dict[str, Any] = {"parameters": {}, "software": {}, "configuration": {}}
+PARTS: dict[str, Any] = {"parameters": {}, "software": {}, "configuration": {}, "data": {}}
 SITE = Path("parameters/mine.yml")
 
 
@@ -330,7 +330,7 @@ def test_a_missed_night_has_a_notification_beside_that_of_a_standing_finding(day
 @pytest.mark.parametrize(
     ("newer", "ending"),
     [
-        ({"parameters": {}}, "26 hours has a usable copy of software, configuration"),
+        ({"parameters": {}}, "26 hours has a usable copy of software, configuration, data"),
         (PARTS | {"software": DEAD}, "26 hours has a usable copy of software"),
         (PARTS | {"site": "other"}, "26 hours"),
         (PARTS | {"before": "restored"}, "26 hours"),

@@ -9,7 +9,6 @@ from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import cached_property, partial
 from graphlib import CycleError, TopologicalSorter
-from pathlib import PurePosixPath
 from typing import Any
 
 import pandas as pd
@@ -34,14 +33,12 @@ from runbook.hosts.facts.files import PathStatus, RealPath
 from runbook.operations.backup.addresses import MovedAddresses
 from runbook.operations.backup.apps import service_ports
 from runbook.operations.backup.apps.restore import AppImages, AppPlanner, AppRestore, SavedApp
-from runbook.operations.backup.configuration import known_paths
 from runbook.operations.backup.data.directory import AppDirectory
-from runbook.operations.backup.data.places import mysql_app
 from runbook.operations.backup.data.volumes import StandIn, list_stand_ins, locate_volume, with_stand_ins
-from runbook.operations.backup.links import is_below
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
+from runbook.places.host_paths import mysql_app
+from runbook.places.volumes import list_volumes
 from runbook.secrets import mask
-from runbook.services.common.host_data import host_data, is_host_access, read_paths
 from runbook.services.marathon.apps.completeness import is_complete, with_known_health
 from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp
 from runbook.services.marathon.apps.own_apps import NAMED, check_tasks_last, dependency_runs, may_be_dying
@@ -52,7 +49,6 @@ from runbook.services.marathon.definitions import STATE, App, field_values, with
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.normal_form import dependencies_of, docker_of
 from runbook.services.marathon.questions import defined_apps, listed_apps, running_deployments
-from runbook.services.mysql.places import directories_of
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter
 
@@ -89,10 +85,10 @@ class AppDefinitions(RestorablePart):
 
     def preview(self) -> str:
         apps = defined_apps(Cluster(self.site))
-        return "; not covered: ".join([plural(len(apps), "app"), *self._describe_unsaved_files(apps)])
+        return plural(len(apps), "app")
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
-        """Add every app's definition and hosts to `writer`; list unsaved files and pods in `writer.uncovered`."""
+        """Add every app's definition and hosts to `writer`; list the pods in `writer.uncovered`."""
         with _OneVersion.of(self.site) as marathon:
             apps = with_known_health(
                 _fetch_apps_with_tasks(marathon).values(), lambda: _fetch_apps_with_tasks(marathon).values()
@@ -106,18 +102,8 @@ class AppDefinitions(RestorablePart):
         writer.add_json(
             ENTRY, {"apps": saved, "groups": groups, "registry": self.site.registry_address, "version": version}
         )
-        writer.uncovered += [*self._describe_unsaved_files(list(apps)), *(f"the pod {pod['id']}" for pod in pods)]
+        writer.uncovered += [f"the pod {pod['id']}" for pod in pods]
         return {"text": plural(len(apps), "app"), "holds": sorted(f"app {name}" for name in saved)}
-
-    def _describe_unsaved_files(self, apps: Sequence[App]) -> list[str]:
-        """Describe the files on the hosts that `apps` only read, and that no part saves."""
-        written = (path for app in apps for path in directories_of(app) if not is_host_access(path))
-        saved = [*known_paths(self.site), *written]
-        return [
-            f"the files that {app['id']} reads in {', '.join(paths)}"
-            for app in apps
-            if (paths := [path for path in read_paths(app) if not is_below(PurePosixPath(path), saved)])
-        ]
 
     @property
     def _mysql_app_id(self) -> str | None:
@@ -220,7 +206,7 @@ class AppDefinitions(RestorablePart):
         if not item.app.ran:
             yield f"{name} did not run all its instances when it was saved, and is not waited for"
         if not item.exists:
-            data = [place for place in host_data(item.app.definition) if not is_host_access(place)]
+            data = list(map(str, list_volumes(item.app.definition)))
             if data and name not in backup.manifest.data_apps:
                 yield Note.warning(f"the backup does not have the data of {name} in {', '.join(data)}")
             if groups := [group for group in content["groups"] if _is_same_or_member(name, group)]:

@@ -15,7 +15,7 @@ from runbook.errors import (
     UnexpectedAnswer,
 )
 from runbook.events import Note, emit_note
-from runbook.services.common.host_data import Storage, data_volumes
+from runbook.places.volumes import Storage, data_volumes
 from runbook.services.marathon.apps.completeness import is_rolled_out
 from runbook.services.marathon.apps.data import MOVE_DATA, AppTransition
 from runbook.services.marathon.apps.deployments import CHANGE, DELETE, only_scales

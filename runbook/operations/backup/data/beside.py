@@ -7,7 +7,7 @@ from runbook.engine.checks import Precondition
 from runbook.engine.hosts import Hosts
 from runbook.errors import BackupError
 from runbook.hosts.facts.files import LinkStatus
-from runbook.operations.backup.data.directory import AppDirectory
+from runbook.operations.backup.data.directory import AppDirectory, DirectoryState
 from runbook.operations.backup.data.part import ATTRIBUTES_DIFFER, DataPart, DataPlan, DataTarget
 from runbook.operations.backup.data.single_file import AppFile
 from runbook.operations.backup.data.volumes import DataOrigin
@@ -69,6 +69,7 @@ class DataBeside(DataPart):
         origins = {name: DataOrigin.of(backup, name.entry) for name in self._select_saved(backup)}
         on_host = {name: AppDirectory(name.host, origin.source or origin.path) for name, origin in origins.items()}
         sources = [name for name, place in on_host.items() if not _is_within_another(place, on_host.values())]
+        sources = self._drop_shared(sources)
         copies = {}
         for source in sources:
             self._require_finished(backup, source)
@@ -81,6 +82,15 @@ class DataBeside(DataPart):
             kind = AppFile if origins[source].is_file else AppDirectory
             copies[source] = DataTarget(kind(source.host, state.resolved), source.entry, state, {}, set())
         return copies
+
+    def _drop_shared(self, sources: Sequence[AppDirectory]) -> list[AppDirectory]:
+        """Return the saved directories, with only the first copy of one that several hosts share."""
+        states: dict[AppDirectory, DirectoryState] = {}
+        for source in sources:
+            state = source.examine(self.hosts)
+            if not any(other.holds(state) for other in states.values()):
+                states[source] = state
+        return list(states)
 
     def _require_unused(self, backup: Backup, host: str) -> None:
         """Raise BackupError if `into` exists on `host`, is reserved, or overlaps the data of an app or a container."""

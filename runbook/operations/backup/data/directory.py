@@ -6,20 +6,24 @@ directories has the file `PATH.runbook-switching` beside it. A mount point canno
 Sources: tar(1) and sparse.c of GNU; tar.spec of Red Hat, which adds `--xattrs` to tar 1.26.
 """
 
-from collections.abc import Generator
+from collections.abc import Collection, Generator
 from contextlib import closing
 from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import PurePosixPath
 
 from runbook.engine.hosts import Hosts
+from runbook.hosts.facts import Found, HostFacts
 from runbook.hosts.facts.containers import running_containers
-from runbook.hosts.facts.disks import MOUNTS, Disk, DiskSpace, read_mounts
+from runbook.hosts.facts.disks import MOUNTS, Disk, DiskSpace, locate_on_server, read_mounts
+from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileText, PathStatus, RealPath, text_of
+from runbook.hosts.ssh.session import SshSession
 from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.streams import read_stream
 from runbook.operations.backup.archives import list_script
 from runbook.operations.backup.data.summary import ATTRIBUTES, TreeSummary
+from runbook.steps.labels import TYPE
 
 INNER_MOUNT_HINT = "unmount it for the restore, or restore to another path with --into and copy the files back"
 """How to get the data of a directory back that has a further file system mounted within it."""
@@ -38,7 +42,7 @@ XATTRS = " ".join(["--xattrs", *(f"--xattrs-include={quote(pattern)}" for patter
 # Status 1 means that files changed, shrank or vanished while they were read. The mildest warnings come last.
 _ARCHIVE = """\
 pack() {{
-  LC_ALL=C tar -cf - --hard-dereference --numeric-owner --format=posix --sparse --sparse-version=0.0 {xattrs} \\
+  {source}LC_ALL=C tar -cf - --numeric-owner --format=posix --sparse --sparse-version=0.0 {xattrs} \\
     --pax-option=exthdr.name=%d/PaxHeaders/%f,delete=atime,delete=ctime \\
     {operands} 2>&1 >&3 &
   packer=$!
@@ -107,6 +111,7 @@ class DirectoryState:
     staged: a restore has unpacked for it. inner_mounts: the mount points below it.
     switching: None, unless a restore has exchanged only some entries of a mount point. Then the digest of the archive
     that was unpacked for that, or empty if the switch cannot be continued. has_work: a mount point has `WORK`.
+    location: `SERVER:PATH` if it `is_remote`, as on NFS; otherwise that of its own host.
     """
 
     resolved: str
@@ -117,6 +122,20 @@ class DirectoryState:
     inner_mounts: tuple[str, ...] = ()
     switching: str | None = None
     has_work: bool = False
+    location: str = ""
+    is_remote: bool = False
+    inode: int = 0
+
+    def is_same(self, other: DirectoryState) -> bool:
+        """Return whether two hosts see one directory. One of them may be the server, whose exports have other paths."""
+        if self.location != other.location or not (self.is_remote or other.is_remote):
+            return False
+        return (self.is_remote and other.is_remote) or self.inode == other.inode
+
+    def holds(self, other: DirectoryState) -> bool:
+        """Return whether a directory that another host sees is this one, or lies within it."""
+        are_remote = self.is_remote and other.is_remote
+        return self.is_same(other) or (are_remote and PurePosixPath(other.location).is_relative_to(self.location))
 
     @property
     def is_mount_point(self) -> bool:
@@ -183,18 +202,27 @@ class AppDirectory:
         """Return the sh text that removes the switch marker, once all directories are switched."""
         return f"cat >/dev/null\nrm -f {quote(self.path + _MARK)}\n"
 
-    def examine(self, hosts: Hosts) -> DirectoryState:
-        """Read the directory's state from its host, with any traces of a restore. Raises FactUnknown."""
-        host = hosts.reading(self.host)
+    def label_script(self) -> str:
+        """Return the sh text that gives `staged` the SELinux type that containers may use."""
+        return f"cat >/dev/null\nchcon -R -h -t {TYPE} {quote(self.staged.path)}\n"
+
+    def examine(self, hosts: Hosts, reading: HostFacts | None = None) -> DirectoryState:
+        """Return the directory's state, with any traces of a restore; by default, from a new reading of its host.
+
+        Raises FactUnknown.
+        """
+        host = reading or hosts.reading(self.host)
         resolved = host.need(RealPath(self.path))
-        paths = [PathStatus(resolved + suffix) for suffix in ("", _MARK, _STAGED)]
-        host.load([*paths, Disk(resolved), FileText(MOUNTS)])
-        present, marker, staged = map(host.value, paths)
+        host.load(_list_state_facts(resolved))
+        present, marker, staged = (host.value(PathStatus(resolved + suffix)) for suffix in ("", _MARK, _STAGED))
         kind = "absent"
         if present is not None:
             kind = present.kind if present.kind in ("directory", "file") else "other"
         inner = tuple(sorted(mount for mount in read_mounts(host) if mount.startswith(f"{resolved}/")))
         state = DirectoryState(resolved, kind, marker is not None, staged is not None, host.need(Disk(resolved)), inner)
+        remote = locate_on_server(host, resolved)
+        location = remote or f"{hosts.site.host(self.host).address}:{resolved}"
+        state = replace(state, location=location, is_remote=bool(remote), inode=present.identity[1] if present else 0)
         if kind != "directory" or not state.is_mount_point:
             return state
         is_staged = host.value(PathStatus(f"{resolved}/{WORK_STAGED}")) is not None
@@ -214,21 +242,40 @@ class AppDirectory:
 
         `listed`: begin with the list of its files, for `archives.counted`.
         """
-        held = b""
-        script = self.archive_script(listed=listed)
-        with closing(read_stream(hosts.session(self.host), script, f"read {self.path}")) as stream:
-            for chunk in stream:
-                held += chunk
-                yield held[:-_TRAILER]
-                held = held[-_TRAILER:]
-        lines = held.rstrip(b"\0").decode(errors="replace").splitlines()
-        warnings += [line.removeprefix("tar: ") for line in lines if line]
+        return read_archive(hosts.session(self.host), self.archive_script(listed=listed), f"read {self.path}", warnings)
 
     def summary(self, hosts: Hosts) -> TreeSummary:
         """Read the whole directory from its host, and return the summary of its files."""
         return TreeSummary.read(self.archive(hosts, []), str(self))
 
 
-def build_archive_script(operands: str) -> str:
-    """Return the sh text that prints the archive of what these words select for tar, and then the warnings."""
-    return _ARCHIVE.format(operands=operands, xattrs=XATTRS, trailer=_TRAILER)
+def prefetch_states(host: HostFacts, paths: Collection[str]) -> None:
+    """Fetch into a reading what `AppDirectory.examine` needs for all these paths, in two executions."""
+    host.load(map(RealPath, paths))
+    answers = (host[RealPath(path)] for path in paths)
+    host.load(fact for answer in answers if isinstance(answer, Found) for fact in _list_state_facts(answer.value))
+
+
+def _list_state_facts(resolved: str) -> list[AnyFact]:
+    beside = [PathStatus(resolved + suffix) for suffix in ("", _MARK, _STAGED, f"/{WORK}", f"/{WORK_STAGED}")]
+    return [*beside, FileText(f"{resolved}/{WORK_SWITCH}"), Disk(resolved), FileText(MOUNTS)]
+
+
+def build_archive_script(operands: str, source: str = "") -> str:
+    """Return the sh text that prints the archive of what these words select for tar, and then the warnings.
+
+    `source`: the beginning of a pipeline that gives tar its input.
+    """
+    return _ARCHIVE.format(operands=operands, source=source, xattrs=XATTRS, trailer=_TRAILER)
+
+
+def read_archive(session: SshSession, script: str, label: str, warnings: list[str]) -> Generator[bytes]:
+    """Yield the output of a script that ends with `build_archive_script`. Then add tar's warnings to `warnings`."""
+    held = b""
+    with closing(read_stream(session, script, label)) as stream:
+        for chunk in stream:
+            held += chunk
+            yield held[:-_TRAILER]
+            held = held[-_TRAILER:]
+    lines = held.rstrip(b"\0").decode(errors="replace").splitlines()
+    warnings += [line.removeprefix("tar: ") for line in lines if line]

@@ -18,9 +18,10 @@ from datetime import datetime
 
 from runbook.engine.hosts import Hosts
 from runbook.hosts.facts.disks import DiskUsage
-from runbook.hosts.facts.files import DirectoryEntries
+from runbook.hosts.facts.files import LinkEntries
 from runbook.hosts.ssh.shell import quote
 from runbook.operations.backup.data.directory import WORK, WORK_STAGED, WORK_SWITCH, XATTRS, AppDirectory
+from runbook.steps.labels import TYPE
 
 # The app can write to the directory, so root follows no link there.
 _PREPARE = """\
@@ -121,9 +122,12 @@ class MountedDirectory(AppDirectory):
         """Return the bytes of the files that a restore would pack. Raises FactUnknown."""
         host = hosts.reading(self.host)
         total, staged = (host.value(DiskUsage(path)) or 0 for path in (self.path, self.staged.path))
-        entries = host.value(DirectoryEntries(self.path)) or ()
+        entries = host.value(LinkEntries(self.path)) or ()
         packed = sum(file.size for file in entries if file.path.startswith(f"{self.path}/{WORK}."))
         return max(0, total - staged - packed)
+
+    def label_script(self) -> str:
+        return f"{super().label_script()}chcon -t {TYPE} {quote(self.path)}\n"
 
     def unpack_script(self) -> str:
         """Return the sh text that unpacks its input into `staged`. An earlier switch can then not be continued."""

@@ -1,11 +1,12 @@
-"""The part `data`: the directories, files and volumes of the hosts to which apps write.
+"""The part `data`: the directories, files, volumes and layers in which apps and containers keep data.
 
-Files are copied one after another, so the copy of a running app may match no moment. Owners are kept as numbers, as
-containers see them. Holes, ACLs and extended attributes are kept; hard links become copies.
+`fates` decides on each place that the survey finds, and `saving` copies them. Files are copied one after another, so
+the copy of a running app may match no moment. Owners are kept as numbers, as containers see them. Holes, hard links,
+ACLs and extended attributes are kept.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -13,7 +14,7 @@ from typing import Any
 
 import pandas as pd
 
-from runbook._util.wording import size
+from runbook._util.wording import first, size
 from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition, require
@@ -23,31 +24,36 @@ from runbook.engine.hosts import Hosts
 from runbook.errors import BackupError, HostUnreachable, StepFailed
 from runbook.events import Note
 from runbook.hosts.facts.disks import DiskUsage
+from runbook.hosts.facts.files import LinkEntries
 from runbook.hosts.ssh.streams import write_stream
 from runbook.operations.backup.data.directory import INNER_MOUNT_HINT, WORK, AppDirectory, DirectoryState
+from runbook.operations.backup.data.fates import DataFates
+from runbook.operations.backup.data.layer import compare_layer
 from runbook.operations.backup.data.mount_point import MountedDirectory
-from runbook.operations.backup.data.places import HostPlaces, mysql_app
+from runbook.operations.backup.data.proof import prove_sqlite
 from runbook.operations.backup.data.saving import DataSaver
 from runbook.operations.backup.data.single_file import AppFile
 from runbook.operations.backup.data.summary import TreeSummary
-from runbook.operations.backup.data.survey import DataSurvey
+from runbook.operations.backup.data.users import check_unused
 from runbook.operations.backup.data.volumes import (
     DataOrigin,
     StandIn,
     create_volume_script,
-    is_persistent_volume,
     list_stand_ins,
     locate_volume,
     with_stand_ins,
 )
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
+from runbook.places.host_paths import HostPaths, mysql_app
+from runbook.places.place import FRAMEWORK
+from runbook.places.survey import is_persistent_volume
 from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import STATE, App, without_fields
-from runbook.services.marathon.model import MarathonApp
-from runbook.services.marathon.questions import app_if_deployed, defined_pods
-from runbook.services.mysql.host import overlap
+from runbook.services.marathon.questions import app_if_deployed
+from runbook.steps.container_host import named_container
+from runbook.steps.labels import ContainerDirectory
 from runbook.store import Backup, BackupWriter
 from runbook.store.directory import StoreDirectory
 
@@ -66,6 +72,7 @@ class DataTarget:
 
     `covers`: the state of each saved directory that is this one or lies within it. `apps` write to any of them.
     `volume`: the one of Docker that must exist first. `obstacle`: why it is not restored, and what to do.
+    `elsewhere`: the saved directories of other hosts that are this one, or lie within it.
     """
 
     directory: AppDirectory
@@ -75,6 +82,7 @@ class DataTarget:
     apps: set[str]
     volume: str = ""
     obstacle: str = ""
+    elsewhere: list[AppDirectory] = field(default_factory=list)
 
     @property
     def is_continued(self) -> bool:
@@ -106,13 +114,15 @@ class DataPart(RestorablePart):
     def __init__(self, hosts: Hosts, selection: BackupSelection) -> None:
         super().__init__(hosts, selection)
         self._summaries: dict[str, TreeSummary] = {}  # by the digest of the entry: a restore plans several times
-        self._places: dict[str, HostPlaces] = {}
+        self._places: dict[str, HostPaths] = {}
+        self.saver: DataSaver | None = None
+        """That of the last preview or backup, with the fate of each place."""
 
     def applies(self) -> bool:
         return bool(self.selection.data)
 
     def is_present(self) -> bool:
-        return bool(self.site.having("marathon"))
+        return bool(self.site.having("marathon") or self.site.having("docker"))
 
     def preview(self) -> str:
         return self.preview_for(StoreDirectory(self.site.backups.store or Path()))
@@ -124,10 +134,15 @@ class DataPart(RestorablePart):
         return self._measure_data(writer.store).save(writer)
 
     def _measure_data(self, store: StoreDirectory) -> DataSaver:
-        """Find and measure the data of all apps; with `--only`, or if `data` is excluded, of the named ones."""
+        """Find and measure all data; with `--only`, or if `data` is excluded, of the named ones."""
         named = self.selection.data
         only_named = bool(named) and (bool(self.selection.parts) or not self.is_due())
-        return DataSaver(self.hosts, DataSurvey(self.hosts, named, only_named=only_named), store)
+        fates = DataFates(self.hosts, named, only_named=only_named, parts=self.companions)
+        self.saver = DataSaver(self.hosts, fates, store)
+        return self.saver
+
+    def prove(self, backup: Backup) -> CheckOutcome:
+        return prove_sqlite(backup)
 
     def needs(self, backup: Backup) -> list[str]:
         return sorted(directory.entry for directory in self._select_saved(backup))
@@ -136,7 +151,7 @@ class DataPart(RestorablePart):
         """Compare the selected directories with the backup. Plan to replace those that differ, behind a gate, and to
         unmark those that an interrupted restore has already switched. Changes nothing.
         """
-        differences, replaced, switched, rows = [], [], [], []
+        differences, replaced, switched, rows = self._compare_layers(backup), [], [], []
         notes = self._list_gaps(backup)
         targets = self._resolve_targets(backup)
         for target in targets:
@@ -163,6 +178,11 @@ class DataPart(RestorablePart):
             )
             for item in stand_ins
             if any((target.directory.host, target.volume) == (item.host, item.volume) for target in replaced)
+        ]
+        notes += [
+            f"{target.directory} is shared with {', '.join(map(str, target.elsewhere))}, and is restored once"
+            for target in replaced
+            if target.elsewhere
         ]
         if any(target.state.kind != "absent" and not target.state.is_mount_point for target in replaced):
             notes.append(
@@ -191,7 +211,7 @@ class DataPart(RestorablePart):
         for target in plan.replaced:
             replaceable = partial(self._check_replaceable, backup, plan, target)
             claims += [
-                self._build_unused_precondition(target),
+                self._build_unused_precondition(backup, target),
                 Precondition(f"{target.directory} can be replaced", replaceable),
             ]
         return claims
@@ -223,11 +243,14 @@ class DataPart(RestorablePart):
                 self._run_script(target, create_volume_script(target.volume), "create")
             if not self._has_attributes(backup, target, self._unpack_archive(backup, target)):
                 reasons[target.directory.item] = ATTRIBUTES_DIFFER
-        require(self._build_unused_precondition(target) for target in plan.replaced)  # unpacking may have taken hours
+        # Unpacking may have taken hours.
+        require(self._build_unused_precondition(backup, target) for target in plan.replaced)
         for target in plan.replaced:
             self._require_in_place(target)
         for target in plan.replaced:
             self._run_script(target, target.directory.mark_script(), "mark")
+            if self._needs_label(target):
+                self._run_script(target, target.directory.label_script(), "label")
         now = datetime.now(UTC)
         for target in plan.replaced:
             self._run_script(target, target.directory.swap_script(now), "replace")
@@ -239,6 +262,24 @@ class DataPart(RestorablePart):
             self._run_script(target, target.directory.unmark_script(), "finish")
         self._attach_stand_ins(plan.stand_ins)
         return reasons
+
+    def _needs_label(self, target: DataTarget) -> bool:
+        """Return whether SELinux would deny containers the restored files, because no former ones lend their label."""
+        host, directory = self.hosts.reading(target.directory.host), target.directory
+        if ContainerDirectory(directory.path).plan_on(host, frozenset()) is None:
+            return False
+        names = {entry.name for entry in host.value(LinkEntries(directory.path)) or ()}
+        return target.state.kind != "file" and names <= {WORK, "lost+found"}
+
+    def _compare_layers(self, backup: Backup) -> list[Difference]:
+        """Return a row for each saved layer whose files no container has. No restore writes into a container."""
+        differences = []
+        for name, owners in self._select_saved(backup).items():
+            if DataOrigin.of(backup, name.entry).is_layer and not compare_layer(self.hosts, backup, name, min(owners)):
+                obstacle = _advise_copying("they belong in a container, where no restore writes", owners)
+                summary = "the container's own files differ"
+                differences.append(Difference(name.host, name.item, summary, overwrites=False, obstacle=obstacle))
+        return differences
 
     def _select_stand_ins(self, backup: Backup, targets: Sequence[DataTarget]) -> list[StandIn]:
         volumes = {(target.directory.host, target.volume) for target in targets if not target.obstacle}
@@ -325,6 +366,8 @@ class DataPart(RestorablePart):
         states, located = {}, {}
         for directory in saved:
             self._require_finished(backup, directory)
+            if DataOrigin.of(backup, directory.entry).is_layer:
+                continue
             try:
                 located[directory] = self._locate(backup, directory)
                 states[directory] = located[directory][0].examine(self.hosts)
@@ -339,13 +382,18 @@ class DataPart(RestorablePart):
             resolved = replace(place, path=state.resolved)
             if is_persistent_volume(place.path) and state.kind == "absent":
                 obstacle = "Mesos has removed this persistent volume, and a new one has another path"
-            obstacle = obstacle or self._find_objection(backup, directory, place, resolved)
-            if obstacle:
-                obstacle += f"; restore it with --data {min(saved[directory])} --into PATH, and copy the files"
+            elif _is_of_other_framework(place, saved[directory]):
+                obstacle = "its framework may start a task on it at any time"
+            if obstacle := obstacle or self._find_objection(backup, directory, place, resolved):
+                obstacle = _advise_copying(obstacle, saved[directory])
             if outer := next(
                 (item for item in targets if item.directory.contains(resolved) and not item.obstacle), None
             ):
                 outer.covers[place] = state
+                outer.apps |= saved[directory]
+                continue
+            if outer := next((item for item in targets if item.state.holds(state) and not item.obstacle), None):
+                outer.elsewhere.append(resolved)
                 outer.apps |= saved[directory]
                 continue
             if state.is_mount_point and not isinstance(place, AppFile):
@@ -371,6 +419,11 @@ class DataPart(RestorablePart):
             return source, "", f"only its driver, {origin.driver}, can mount this volume"
         if not origin.inside:
             return AppDirectory(name.host, locate_volume(host, origin.volume)), origin.volume, ""
+        if origin.container:
+            container = named_container(host, origin.container)
+            if path := container.mounts.get(origin.inside) if container else None:
+                return AppDirectory(name.host, path), "", ""
+            return source, "", f"{name.host} has no container {origin.container} with a volume at {origin.inside}"
         stand_ins = list_stand_ins(backup)
         own = [item for item in stand_ins.values() if item.app == stand_ins[name.entry].app]
         if len(set(own)) < len(own):
@@ -393,11 +446,11 @@ class DataPart(RestorablePart):
             raise BackupError(f"{resolved} is not restored: {objection}", hint)
         return objection or ""
 
-    def _read_places(self, host: str) -> HostPlaces:
+    def _read_places(self, host: str) -> HostPaths:
         """Return the host's own places, read once for each plan. Raises FactUnknown, and the errors of a connection."""
         if host not in self._places:
             user = self.hosts.session(host).login.user
-            self._places[host] = HostPlaces.read(self.site, self.hosts.reading(host), user)
+            self._places[host] = HostPaths.read(self.site, self.hosts.reading(host), user)
         return self._places[host]
 
     def _require_finished(self, backup: Backup, directory: AppDirectory) -> None:
@@ -411,6 +464,14 @@ class DataPart(RestorablePart):
         warnings = summary.get("warnings", {})
         items = [directory.item for directory in saved if directory.item in warnings]
         notes: list[str] = [Note.warning(f"{item} changed while it was saved: {warnings[item]}") for item in items]
+        changed = summary.get("changed", {})
+        notes += [
+            Note.warning(
+                f"{item}: the database in {first(changed[item], 3)} changed while it was saved, and may be corrupt: "
+                "before its owner starts, replace it by its dump, or check it"
+            )
+            for item in (directory.item for directory in saved if directory.item in changed)
+        ]
         if summary.get("lacks"):
             lacking = {app for apps in saved.values() for app in apps} - set(summary["apps"])
             notes += [Note.warning(f"the backup has only some of the directories of {app}") for app in sorted(lacking)]
@@ -439,6 +500,8 @@ class DataPart(RestorablePart):
             return difference(error.message, "cannot be read: move aside and restore")
         if current != saved:
             return difference(f"{current} (now)")
+        if backup.entry(target.entry).facts.get("links") and current.links != saved.links:
+            return difference("other hard links")
         return None if self._has_attributes(backup, target, current) else difference("other ACLs or attributes")
 
     def _summarize_saved(self, backup: Backup, target: DataTarget) -> TreeSummary:
@@ -453,28 +516,12 @@ class DataPart(RestorablePart):
         are_saved = backup.entry(target.entry).facts.get("attributes")
         return not are_saved or current.attributes == self._summarize_saved(backup, target).attributes
 
-    def _build_unused_precondition(self, target: DataTarget) -> Precondition:
-        """Return the precondition that no app or container can write to the directory."""
-        directory, names = target.directory, sorted(target.apps)
-
-        def evaluate() -> CheckOutcome:
-            with Cluster(self.site) as cluster:
-                apps = [app for name in names if (app := app_if_deployed(cluster, name))]
-                pods = [pod for pod in defined_pods(cluster) if pod["id"] in names] if len(apps) < len(names) else []
-            active = [app.id for app in map(MarathonApp.of, apps) if app.instances or app.may_run]
-            active += [pod["id"] for pod in pods if (pod.get("scaling") or {}).get("instances", 1)]
-            if active:
-                text = f"{', '.join(active)} has a task, or may start one"
-                return CheckOutcome(False, text, hint="scale it to 0, and wait until its tasks have ended", final=True)
-            mounts, places = directory.mounts(self.hosts), self._read_places(directory.host)
-            # An agent that watches the host may have `/` or Docker's directory.
-            if used := [mount for mount in mounts if overlap(mount, directory.path) and places.is_app_data(mount)]:
-                return CheckOutcome(
-                    False, f"a running container mounts {used[0]}", hint="stop that container", final=True
-                )
-            return CheckOutcome(True, f"no task of {', '.join(names)}, and no container with the directory")
-
-        return Precondition(f"nothing writes to {directory}", evaluate)
+    def _build_unused_precondition(self, backup: Backup, target: DataTarget) -> Precondition:
+        """Return the precondition that no app or container can write to the directory, or would keep the former one."""
+        directory, state = target.directory, target.state
+        is_shared = bool(state.is_remote or target.elsewhere or backup.entry(target.entry).facts.get("shared"))
+        check = partial(check_unused, self.hosts, directory, state, target.apps, self._read_places, is_shared=is_shared)
+        return Precondition(f"nothing writes to {directory}", check)
 
     def _check_replaceable(self, backup: Backup, plan: DataPlan, target: DataTarget) -> CheckOutcome:
         """Check that no file system is mounted within the directory, and that its disk has room."""
@@ -498,6 +545,15 @@ class DataPart(RestorablePart):
             if other.state.staged:  # what an interrupted restore has unpacked is removed
                 free += self.hosts.reading(host).value(DiskUsage(other.directory.staged.path)) or 0
         return CheckOutcome(needed < free, f"{size(needed)} needed, {size(free)} free", hint="make room", final=True)
+
+
+def _is_of_other_framework(place: AppDirectory, owners: set[str]) -> bool:
+    is_persistent = "/volumes/roles/" in place.path and not is_persistent_volume(place.path)
+    return is_persistent or any(owner.startswith(FRAMEWORK) for owner in owners)
+
+
+def _advise_copying(obstacle: str, owners: set[str]) -> str:
+    return f"{obstacle}; restore it with --data {min(owners)} --into PATH, and copy the files"
 
 
 def _build_hint(saved: Mapping[AppDirectory, set[str]], host: str) -> str:

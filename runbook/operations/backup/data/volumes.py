@@ -1,8 +1,7 @@
 """Docker's and Mesos' volumes: where a host has them, and how an app gets a restored one.
 
 Each task gets a new anonymous volume, as for an image's `VOLUME`. So its files return in a named volume, which is
-added to the app. Sources: volume/local/local.go of Docker; `getPersistentVolumePath` of Mesos; `LocalVolumeId` of
-Marathon.
+added to the app. Source: volume/local/local.go of Docker.
 """
 
 import re
@@ -15,19 +14,19 @@ import msgspec
 from runbook._util.decoding import from_builtins
 from runbook.errors import BackupError
 from runbook.hosts.facts.docker import DockerInfo
-from runbook.hosts.facts.files import matching_files
 from runbook.hosts.facts.host import HostFacts
 from runbook.hosts.ssh.shell import quote
 from runbook.operations.backup.data.directory import AppDirectory
-from runbook.services.common.host_data import Storage, data_volumes
+from runbook.places.place import Place
+from runbook.places.survey import flatten_name
+from runbook.places.volumes import VOLUME_NAME, Storage, data_volumes
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.normal_form import docker_of
 from runbook.services.mesos.host_names import host_names
 from runbook.site import Site
 from runbook.store import Backup
 
-VOLUME_NAME = re.compile(r"[A-Za-z0-9][\w.-]*", re.ASCII)
-_PERSISTENT = re.compile(r"/volumes/roles/[^/]+/[^/#]+#[^/#]+#[0-9a-f-]{36}$")
+_LAYER = "/@layer"
 
 
 class DataOrigin(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -36,6 +35,8 @@ class DataOrigin(msgspec.Struct, frozen=True, omit_defaults=True):
     path: on the host. That of an anonymous volume changes with each task, so it has `/@APP/INSIDE` instead.
     source: the path on the host, if it is not `path`. volume, driver: those of Docker; the driver `local` is left out.
     inside: the path of an anonymous volume in its container. is_file: it is a single file.
+    is_layer: it has a container's own files, under the path `/@APP/@layer`; `inside` is then `/`.
+    container: for such a volume or layer of no app, the name of its container.
     """
 
     host: str
@@ -45,6 +46,23 @@ class DataOrigin(msgspec.Struct, frozen=True, omit_defaults=True):
     driver: str = ""
     inside: str = ""
     is_file: bool = False
+    is_layer: bool = False
+    container: str = ""
+
+    @classmethod
+    def for_place(cls, place: Place) -> DataOrigin:
+        """Return the origin of a place's copy, unless it is a single file."""
+        volume = place.volume
+        if not volume.ends_with_container:
+            return cls(place.host, place.path, volume=place.docker_name, driver=volume.driver)
+        is_layer = volume.storage is Storage.LAYER
+        path = f"/@{flatten_name(place.owner)}{_LAYER if is_layer else volume.mounted_at}"
+        container = place.container.name if place.container and not place.owner.startswith("/") else ""
+        origin = cls(place.host, path, place.path, place.docker_name, volume.driver, volume.mounted_at)
+        return origin.changed(is_layer=is_layer, container=container)
+
+    def changed(self, **fields: object) -> DataOrigin:
+        return msgspec.structs.replace(self, **fields)
 
     @classmethod
     def of(cls, backup: Backup, entry: str) -> DataOrigin:
@@ -74,25 +92,6 @@ def create_volume_script(name: str) -> str:
     return f"cat >/dev/null\ndocker volume create --name {quote(name)}\n"
 
 
-def find_persistent_volumes(host: HostFacts, work_dir: str, app: str) -> list[str]:
-    """Return the directories of an app's persistent volumes on a slave. Raises FactUnknown."""
-    found = matching_files(host, f"{work_dir}/volumes/roles/*/{_flatten(app)}#*")
-    return [file.path for file in found if is_persistent_volume(file.path)]
-
-
-def is_persistent_volume(path: str) -> bool:
-    return bool(_PERSISTENT.search(path)) and "/../" not in path
-
-
-def name_anonymous(app: str, inside: str) -> str:
-    """Return the `path` of an anonymous volume's origin."""
-    return f"/@{_flatten(app)}{inside}"
-
-
-def _flatten(path: str) -> str:
-    return re.sub(r"[^A-Za-z0-9.-]", "_", path.strip("/"))
-
-
 @dataclass(frozen=True)
 class StandIn:
     """The named volume on a host that takes the files of an app's anonymous volume at `inside`."""
@@ -104,7 +103,7 @@ class StandIn:
     @property
     def volume(self) -> str:
         """Its name."""
-        return f"runbook_{_flatten(self.app)}__{_flatten(self.inside)}"
+        return f"runbook_{flatten_name(self.app)}__{flatten_name(self.inside)}"
 
 
 def list_stand_ins(backup: Backup) -> dict[str, StandIn]:
@@ -114,7 +113,7 @@ def list_stand_ins(backup: Backup) -> dict[str, StandIn]:
     return {
         entry: StandIn(backup.entry(entry).facts["apps"][0], origin.host, origin.inside)
         for entry, origin in origins.items()
-        if origin.inside and origin.name.item not in empty
+        if origin.inside and not (origin.is_layer or origin.container) and origin.name.item not in empty
     }
 
 

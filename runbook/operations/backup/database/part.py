@@ -1,8 +1,7 @@
 """The part `database`: all databases of the site's MySQL except its own, and its accounts except root."""
 
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import ExitStack, suppress
-from pathlib import PurePosixPath
+from contextlib import ExitStack
 from typing import Any
 
 from runbook._util.wording import first, plural, size
@@ -12,18 +11,12 @@ from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
 from runbook.errors import CheckFailed, StepFailed
 from runbook.events import Note, emit_note
-from runbook.hosts.facts.containers import InspectedContainer
-from runbook.hosts.facts.fact import Found
-from runbook.operations.backup.archives import ARCHIVE_ERRORS
-from runbook.operations.backup.configuration import known_paths
 from runbook.operations.backup.database.holding import HeldSaver, HeldTables
 from runbook.operations.backup.database.plan import DatabaseComparison, DatabasePlan, selected
 from runbook.operations.backup.database.reading import ItemReader
 from runbook.operations.backup.database.restoring import DatabaseRestore
 from runbook.operations.backup.database.saved import ACCOUNTS, CATALOG, DUMP, SavedDatabase
 from runbook.operations.backup.database.saving import DatabaseSaver, described, needs_lock
-from runbook.operations.backup.links import is_below
-from runbook.operations.backup.mounts import list_mounts
 from runbook.operations.backup.part import Clearance, Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
 from runbook.services.mysql.catalog import ReferringKey, list_items, referring_keys, table_sizes
@@ -35,7 +28,6 @@ from runbook.services.mysql.leftovers import RestoreLeftovers
 from runbook.services.mysql.locks import VANISHED, blocked, look_for_locks, try_locks
 from runbook.services.mysql.references import orphan_count
 from runbook.services.mysql.scratch import scratch_server
-from runbook.site.mysql_definition import DATA
 from runbook.store import Backup, BackupWriter
 
 _MARGIN = 1.25
@@ -74,26 +66,7 @@ class DatabasePart(RestorablePart):
 
     def save(self, writer: BackupWriter) -> dict[str, Any]:
         with SqlConsole(self._server) as console:
-            summary = DatabaseSaver(console, self._reader, writer).save(may_lock=self.selection.lock_tables)
-        writer.uncovered += self._name_unsaved_mounts(console.server)
-        return summary
-
-    def _name_unsaved_mounts(self, server: ContainedServer) -> list[str]:
-        """Describe the mounts of the server's container that no part saves, such as its settings."""
-        host = server.session.name
-        answer = None
-        with suppress(*ARCHIVE_ERRORS):  # the dump is whole by now
-            answer = self.hosts.reading(host)[InspectedContainer(server.container)]
-        if not isinstance(answer, Found):
-            return [f"what MySQL mounts on {host} besides its data: its container could not be inspected"]
-        return [
-            f"MySQL's files on {host} in {mount}: keep your own copy"
-            for mount in list_mounts(answer.value)
-            if not mount.is_writable  # otherwise the part `data` saves it
-            and mount.inside != DATA
-            and mount.source != self.site.mysql.volume
-            and not is_below(PurePosixPath(mount.source), known_paths(self.site))
-        ]
+            return DatabaseSaver(console, self._reader, writer).save(may_lock=self.selection.lock_tables)
 
     def save_overwritten(self, writer: BackupWriter, plan: RestorePlan) -> dict[str, Any]:
         """Save the items that this plan or an earlier one of the run changes, and keep their states in `_copy`.

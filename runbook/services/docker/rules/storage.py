@@ -17,8 +17,8 @@ from runbook.hosts.facts.docker import UNIT, DockerInfo
 from runbook.hosts.facts.logs import JournalLines
 from runbook.hosts.facts.system import Clock
 from runbook.hosts.facts.units import Unit
+from runbook.places.containers import TASK_PREFIX
 from runbook.services.docker.rules.messages import OF_STARTS, POOL_FULL
-from runbook.steps.containers import TASK_PREFIX
 from runbook.views.findings import Finding, Severity
 
 MANY = 50

@@ -19,9 +19,9 @@ from runbook._util.hashing import sha256
 from runbook._util.wording import plural
 from runbook.engine.change import Change
 from runbook.engine.checks import Precondition
-from runbook.services.common.host_data import DataVolume, Storage
-from runbook.services.marathon.apps.image_volumes import find_image_volumes
+from runbook.places.volumes import DataVolume, Storage
 from runbook.services.marathon.apps.next_start import require_image_at_start, require_images
+from runbook.services.marathon.apps.task_data import find_task_data
 from runbook.services.marathon.definitions import App, differences
 from runbook.services.marathon.model import MarathonApp, MarathonTask
 from runbook.services.marathon.normal_form import app_id
@@ -49,7 +49,8 @@ class AppTransition:
     `restarts`: tasks are replaced; otherwise only their number changes. `only`: the ids of the tasks that end, if the
     caller chooses them. Marathon then starts each replacement after the end of its predecessor. `relocates`: the
     caller knows that the data is left behind, although the definitions do not show it. `shared`: the other writers
-    of its data, which `shared_data.DataWriters` finds. `found`: the volumes with data that only the tasks' hosts show.
+    of its data, which `shared_data.DataWriters` finds. `found`: the data that only the tasks' hosts show, and that
+    no successor gets.
     """
 
     current: App
@@ -88,11 +89,12 @@ class AppTransition:
         dropped = any(current.get(name) and not previous.get(name) for name in ("container", "constraints"))
         return cls(current, previous, dropped or cls.between(current, previous).restarts)
 
-    def with_image_volumes(self, site: Site) -> AppTransition:
-        """Return a copy that has `found`. If Docker tasks end, their hosts are read."""
+    def surveyed(self, site: Site) -> AppTransition:
+        """Return a copy that has `found`. If Docker tasks end, their containers are surveyed."""
         if not self.ending:
             return self
-        by_task = find_image_volumes(site, {task.app: self._old for task in self._tasks}, self._tasks)
+        successors = {self._old.id: self._new} if self.starts else {}
+        by_task = find_task_data(site, {task.app: self._old for task in self._tasks}, self._tasks, successors)
         return replace(self, found=frozenset().union(*by_task.values()))
 
     @property
@@ -161,10 +163,10 @@ class AppTransition:
         has_anonymous_volume = any(volume.storage is Storage.ANONYMOUS for volume in self._volumes_before)
         if has_anonymous_volume and self.starts and self.ending:  # a new container gets an empty one
             return True
-        return self._may_leave_host
+        return self.may_leave_host
 
     @property
-    def _may_leave_host(self) -> bool:
+    def may_leave_host(self) -> bool:
         """Whether a task may start on another host than the one with its data."""
         target = self._new.tied_to
         if target and self._hosts == {target}:
@@ -220,6 +222,8 @@ class AppTransition:
         if self.ending:
             count = plural(len(self._tasks), "task")
             parts.append(f"ending: {count if self.ending == len(self._tasks) else f'{self.ending} of its {count}'}")
+            if lost := sorted(str(volume) for volume in self._volumes_before if volume.ends_with_container):
+                parts.append(f"the data in {', '.join(lost)} is lost")
         if self.leaves_data:
             parts.append(f"afterwards it uses {self._describe_destination(names)}, and the data is not copied")
         if self.shares_data:

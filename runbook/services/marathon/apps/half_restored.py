@@ -8,7 +8,7 @@ from functools import partial
 
 from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.errors import LoginRefused, SecretError, ServiceError
-from runbook.services.common.host_data import host_data
+from runbook.places.volumes import list_volumes
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.model import MarathonTask
@@ -31,7 +31,7 @@ def require_whole_data(site: Site, marathon: Marathon, app: App) -> Iterator[Pre
         return
     if site.mysql.image in site.images:
         yield Precondition("MySQL is not half restored", partial(_check_database, site, marathon), 0)
-    if site.backups.store and host_data(app):
+    if site.backups.store and list_volumes(app):
         yield Precondition(f"the data of {name} is not half restored", partial(_check_store, site, "data", name), 0)
 
 

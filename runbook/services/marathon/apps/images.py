@@ -11,7 +11,7 @@ from functools import partial
 from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change
 from runbook.errors import ServiceError, StepFailed
-from runbook.services.common.host_data import host_data
+from runbook.places.volumes import host_data
 from runbook.services.marathon.apps.data import RESTART_STATEFUL
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.normal_form import image_of

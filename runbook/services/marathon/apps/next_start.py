@@ -127,14 +127,19 @@ def require_successors(site: Site, host: str, change: Change) -> None:
     if not any(names) or not site.having("registry") or not site.having("marathon"):
         return
     try:
-        with Marathon.of(site, timeouts=_TIMEOUTS) as marathon:
-            apps = [MarathonApp.of(app) for app in marathon.apps_with_tasks() if app["id"] in names]
+        apps = fetch_apps(site, names)
     except NOT_ANSWERING:
         return
     without = [host] if "stop" in change.actions else []
     missing = find_missing_images(site, (app for app in apps if app.instances), without)
     has_registry = "registry" in site.host(host).roles
     _refuse([item for item in missing if not (item.is_silent and has_registry)])
+
+
+def fetch_apps(site: Site, names: Collection[str]) -> list[MarathonApp]:
+    """Return the apps with these ids, with their tasks. It does not wait long. Raises ServiceError."""
+    with Marathon.of(site, timeouts=_TIMEOUTS) as marathon:
+        return [MarathonApp.of(app) for app in marathon.apps_with_tasks() if app["id"] in names]
 
 
 def _refuse(missing: list[MissingImage]) -> None:
@@ -147,8 +152,8 @@ def _is_always_pulled(app: MarathonApp) -> bool:
     return bool(docker_of(app.raw).get("forcePullImage"))
 
 
-def _list_hosts_without_image(site: Site, app: MarathonApp, without: Collection[str]) -> list[str]:
-    """Return the hosts that an app's constraints and volumes allow, and that are not known to have its image."""
+def list_allowed_hosts(site: Site, app: MarathonApp) -> set[str]:
+    """Return the hosts with Docker that an app's constraints and volumes allow."""
     excluding = {Shortage.CONSTRAINT, Shortage.MISREAD, Shortage.INACTIVE}
     try:
         fits = slaves_of(site).place(app, ()).slaves
@@ -158,8 +163,13 @@ def _list_hosts_without_image(site: Site, app: MarathonApp, without: Collection[
     if app.is_resident and app.hosts:
         allowed &= set(app.hosts)
     names = host_names(site)
-    candidates = {names.get(hostname, hostname) for hostname in allowed}.difference(without)
-    candidates -= {host.name for host in site.hosts if "docker" not in host.roles}
+    without_docker = {host.name for host in site.hosts if "docker" not in host.roles}
+    return {names.get(hostname, hostname) for hostname in allowed} - without_docker
+
+
+def _list_hosts_without_image(site: Site, app: MarathonApp, without: Collection[str]) -> list[str]:
+    """Return the hosts that may run an app, and that are not known to have its image."""
+    candidates = list_allowed_hosts(site, app).difference(without)
 
     def has_image(host: HostFacts) -> bool:
         return host.value(InspectedImage(with_tag(app.image))) is not None

@@ -106,7 +106,7 @@ class CrashDrill:
         """Return the question at the gate of the drill. It names the data of the app, if there is any."""
         evidence = pd.DataFrame([(self.task["id"], self.host)], columns=["task", "host"])
         change = Change(f"kill the process of one task of {self.app['id']}", gate=KILL, evidence=evidence)
-        change = guarded(change, site, AppTransition.killing(self.app, self.task["id"]).with_image_volumes(site))
+        change = guarded(change, site, AppTransition.killing(self.app, self.task["id"]).surveyed(site))
         return change.requests()[0]
 
     @staticmethod

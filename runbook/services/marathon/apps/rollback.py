@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from runbook.errors import NotFound, ServiceError
-from runbook.services.common.host_data import data_volumes
+from runbook.places.volumes import data_volumes
 from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.apps.unserving import list_unserving
 from runbook.services.marathon.client import Marathon

@@ -2,7 +2,6 @@
 
 Two definitions share data if they have overlapping writable volumes, and their constraints do not keep them on
 different slaves. Where their tasks run at the moment proves nothing: Marathon may place the next one elsewhere.
-What an agent mounts to watch the host (`is_host_access`) does not count as data.
 
 Sources: Marathon's documentation, 'Constraints' and 'Pods'.
 """
@@ -12,7 +11,7 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 
 from runbook.errors import ServiceError, StepFailed
-from runbook.services.common.host_data import DataVolume, Storage, data_volumes, is_host_access
+from runbook.places.volumes import DataVolume, Storage, data_volumes
 from runbook.services.marathon.apps.data import AppTransition, SharedVolume
 from runbook.services.marathon.apps.fit import registered_hostname
 from runbook.services.marathon.apps.listing import AppListing
@@ -61,15 +60,13 @@ class DataWriters:
         Marathon may be asked, and hosts read. Raises StepFailed if the transition adds a second writer to MySQL's
         directory, or if Marathon does not list the others.
         """
-        transition = transition.with_image_volumes(self._site)
+        transition = transition.surveyed(self._site)
         if transition.desired is None or not transition.starts:
             return transition
         name, desired = transition.current["id"], MarathonApp.of(transition.desired)
         volumes = [volume for volume in desired.volumes if not volume.is_per_task]
         shared = set()
         for volume in volumes:
-            if is_host_access(volume.name):
-                continue
             for other in [*self._writers, *self._find_declared_mysql(volume)]:
                 if other.name != name and self._may_share_data(volume, desired.constraints, other):
                     if transition.adds_writer(volume):
@@ -79,7 +76,7 @@ class DataWriters:
 
     def _may_share_data(self, volume: DataVolume, constraints: Sequence[Constraint], other: _Writer) -> bool:
         """Return whether `other` may write to the same data as an app with this volume and these constraints."""
-        if other.volume and (is_host_access(other.volume.name) or not _do_volumes_overlap(volume, other.volume)):
+        if other.volume and not _do_volumes_overlap(volume, other.volume):
             return False
         if not volume.is_per_host or volume.driver:  # it may be the same data on every host
             return True

@@ -8,12 +8,12 @@ from runbook.cluster.cluster import question
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.containers import ContainerDetails, running_containers
 from runbook.hosts.facts.processes import TASK_ID, Process, Processes
+from runbook.places.containers import TASK_PREFIX
 from runbook.services.marathon.model import MarathonApp, MarathonTask, seconds
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.marathon.task_failures import BOARD
 from runbook.services.mesos.questions import leader_state, slave_hosts
 from runbook.services.mesos.slave.tasks import latest_runs
-from runbook.steps.containers import TASK_PREFIX
 from runbook.views.findings import Finding, Severity
 
 SETTLED = 60.0

@@ -7,7 +7,7 @@ from typing import ClassVar
 from runbook._util.wording import plural
 from runbook.engine.change import Change, ChangePayload, ChangeReview
 from runbook.engine.checks import Precondition
-from runbook.engine.gates.tasks import TaskListing
+from runbook.engine.gates.tasks import TaskListing, as_repeated
 from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.executions.execution import MAIN
@@ -88,7 +88,7 @@ class ResetSlaveMetadata(FactStep):
         return Change(
             summary,
             self._build_diff(),
-            listings=listings,
+            listings=as_repeated(listings),
             gate=RESET,
             consequence=f"{loss}; Mesos refuses {'; '.join(map(str, self.differences))}",
             payload=ChangePayload(observed=self.slave_id),

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from runbook.cluster.cluster import Afresh, Cluster
+from runbook.engine.gates.tasks import as_repeated
 from runbook.engine.modes import Mode
 from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
@@ -71,7 +72,7 @@ def add_task_gate(service: Service, forecast: Forecast, destructive: bool = Fals
     listings = forecast.listings(destructive)
     if forecast.abandons_tasks:
         loss = describe_loss(forecast.tasks, forecast.executors)
-        return replace(service, gate=RESET, consequence=loss, gates_start=True, listings=listings)
+        return replace(service, gate=RESET, consequence=loss, gates_start=True, listings=as_repeated(listings))
     if interruption := forecast.interruption(destructive):
         return replace(service, gate=INTERRUPT, consequence=interruption, gates_start=True, listings=listings)
     return service

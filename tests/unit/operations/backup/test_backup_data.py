@@ -28,7 +28,6 @@ from runbook.operations.backup.arguments import build_item_filters
 from runbook.operations.backup.data import part as data_part
 from runbook.operations.backup.data.beside import DataBeside
 from runbook.operations.backup.data.part import DataPart
-from runbook.operations.backup.database.part import DatabasePart
 from runbook.operations.backup.selection import BackupSelection
 from runbook.services.marathon.client import Marathon
 from runbook.services.mysql import scratch
@@ -104,7 +103,7 @@ def test_a_disk_that_is_not_mounted_is_a_loss(part: DataPart, backup: Backup, di
     directory.rename(tmp_path / "unmounted")
     directory.mkdir()
     (directory / "app.pid").write_text("42\n")
-    assert find_losses(part, backup) == ["from 2.6 MB to 3 Bytes"]
+    assert find_losses(part, backup) == ["from 1.3 MB to 3 Bytes"]
 
 
 @pytest.mark.parametrize("name", ["00000003.log", "journal.log"])
@@ -140,6 +139,7 @@ def run_container(server: SshServer, app: dict[str, Any], *mounts: dict[str, Any
         {"Type": "tmpfs", "Destination": "/data/tmp", "RW": True},
     ]
     container = {"Id": "1", "Config": {"Env": [f"MARATHON_APP_ID={owner}"]}, "Mounts": [*usual, *mounts]}
+    container["State"] = {"Running": True, "Pid": 1}
     inspected = quote(json.dumps([container]))
     fake_docker(server, "1||||||\\n", inspected)
 
@@ -152,7 +152,8 @@ def fake_docker(server: SshServer, containers: str = "", inspected: str = "") ->
         f"""case $1 in
         (ps) printf 'CONTAINER ID\\n{containers}';;
         (info) echo 'Server Version: 1.11.1'; echo 'Docker Root Dir: {root}';;
-        (volume) mkdir -p "{root}/volumes/$4/_data";;
+        (volume) if [ "$2" = ls ]; then echo 'DRIVER  VOLUME NAME'; else mkdir -p "{root}/volumes/$4/_data"; fi;;
+        (diff) ;;
         (*) echo {inspected};;
         esac""",
     )
@@ -269,6 +270,7 @@ def test_data_that_vanishes_under_its_app_is_a_loss(
     saved(part, tmp_path / "store")
     shutil.rmtree(directory)
     app["tasks"] = []
+    fake_docker(server)
     saved(part, tmp_path / "store")
     store = Store.open(tmp_path / "store")
     lost = {loss.item for loss in LossLedger.read(store, part.site.name, store.backups()[0]).losses}
@@ -303,28 +305,19 @@ def test_unknown_mounts_make_the_backup_partial(
 ) -> None:
     run_container(server, app)
     server.program("docker", "echo 'devmapper: no device' >&2; exit 1")
-    assert list(saved(part, tmp_path / "store").manifest.health("data").lacks) == ["data node1:mounts of /wiki"]
+    lacks = saved(part, tmp_path / "store").manifest.health("data").lacks
+    assert list(lacks) == ["data node1:containers", "data node1:mounts of /wiki"]
 
 
 def test_a_task_on_an_unknown_slave_makes_the_backup_partial(
     part: DataPart, app: dict[str, Any], server: SshServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("runbook.operations.backup.data.survey.host_names", lambda site: site.names)
+    monkeypatch.setattr("runbook.operations.backup.data.owners.host_names", lambda site: site.names)
     run_container(server, app)
     app["tasks"].append({"id": "wiki.2", "host": "stranger"})
     manifest = saved(part, tmp_path / "store").manifest
     assert list(manifest.health("data").lacks) == ["data stranger:mounts of /wiki"]
     assert (manifest.complete, manifest.parts["data"]["apps"]) == (False, [])
-
-
-def test_settings_that_mysql_mounts_are_named(part: DataPart, app: dict[str, Any], server: SshServer) -> None:
-    app["container"]["volumes"][0]["hostPath"] = part.site.mysql.volume
-    passwords = {"Source": "/etc/runbook/mysql", "Destination": "/run/runbook", "RW": False}
-    run_container(server, app, passwords, {"Source": "/srv/config", "Destination": "/etc/mysql/conf.d", "RW": False})
-    mysql: Any = SimpleNamespace(session=part.hosts.session("node1"), container="1")
-    assert DatabasePart(part.hosts, BackupSelection())._name_unsaved_mounts(mysql) == [
-        "MySQL's files on node1 in /srv/config, mounted at /etc/mysql/conf.d: keep your own copy"
-    ]
 
 
 def test_a_mount_within_a_directory_is_named_when_it_is_saved(
@@ -601,7 +594,9 @@ def test_restore_is_refused_while_the_app_runs(
 def test_restore_is_refused_while_a_container_has_the_directory(
     part: DataPart, backup: Backup, directory: Path, server: SshServer, mount: str
 ) -> None:
-    inspected = json.dumps([{"Id": "1", "Mounts": [{"Source": f"{directory}/{mount}", "RW": True}]}])
+    inspected = json.dumps(
+        [{"Id": "1", "Config": {}, "Mounts": [{"Source": f"{directory}/{mount}", "Destination": "/d", "RW": True}]}]
+    )
     server.program(
         "docker", f"if [ $1 = ps ]; then printf 'CONTAINER ID\\n1||||||\\n'; else echo {quote(inspected)}; fi"
     )
@@ -803,7 +798,7 @@ def test_host_directory_and_app_fail_alone(
     backup = saved(part, tmp_path / "store")
     summary = backup.manifest.parts["data"]
     assert (summary["holds"], summary["apps"]) == ([f"data node1:{directory}"], ["/wiki"])
-    assert sorted(summary["lacks"]) == ["app /gone", f"data node2:{second}"]
+    assert sorted(summary["lacks"]) == ["app /gone", f"data node2:{second}", *["data node2:containers"] * (not tar)]
     assert [backup.entry(name).facts["apps"] for name in backup.names("data/")] == [["/wiki"]]
 
 
@@ -913,8 +908,8 @@ def test_directories_of_one_disk_need_room_together(
     app["container"]["volumes"].append({"hostPath": str(shutil.copytree(directory, f"{directory}2", symlinks=True))})
     backup = saved(part, tmp_path / "store")
     shutil.rmtree(directory.parent)
-    server.program("df", "echo; echo xfs 9 9 4096000 9 9 /")
-    with pytest.raises(CheckFailed, match=r"5\.\d MB needed"):
+    server.program("df", "echo; echo xfs 9 9 3000000 9 9 /")
+    with pytest.raises(CheckFailed, match=r"3\.\d MB needed"):
         restored(part, backup)
 
 
@@ -1027,6 +1022,7 @@ def test_an_anonymous_volume_is_measured_across_hosts(
 ) -> None:
     run_container(fleet["node1"], app, make_volume(tmp_path / "volume", "/db", 20))
     earlier = saved(part, tmp_path / "store")
+    fake_docker(fleet["node1"])
     run_container(fleet["node2"], app, make_volume(tmp_path / "successor", "/db", files))
     app["tasks"] = [{"id": "wiki.2", "host": "127.0.0.2"}]
     assert "data node2:/@wiki/db" in saved(part, tmp_path / "store").manifest.health("data").holds
@@ -1084,7 +1080,7 @@ def test_a_mount_point_needs_room_to_pack_its_former_files(
     (mounted.path / "film").write_bytes(os.urandom(4 << 20))
     (mounted.path / ".runbook-restore.before-restore-20260101T000000Z.tar").write_bytes(os.urandom(4 << 20))
     set_free_space(server, mounted.path, 5 * 10**6)
-    with pytest.raises(CheckFailed, match=r"8\.\d MB needed"):
+    with pytest.raises(CheckFailed, match=r"6\.\d MB needed"):
         restored(part, mounted.backup)
 
 

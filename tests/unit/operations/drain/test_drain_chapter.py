@@ -18,8 +18,9 @@ from runbook.errors import ApplyFailed, CheckFailed, GateRefused, HostUnreachabl
 from runbook.operations.drain import DrainSlaves, chapter
 from runbook.operations.drain.command import command_lock
 from runbook.operations.drain.steps import MovedTasks, ScaledBack, started_slave
+from runbook.places.place import Place
+from runbook.places.volumes import DataVolume, Storage
 from runbook.services.common.daemon.flags import Flags
-from runbook.services.common.host_data import DataVolume, Storage
 from runbook.services.mesos.client import masters_of
 from runbook.services.mesos.slave.effect import Forecast
 from runbook.services.mesos.slave.maintenance import MaintenanceMode, is_idle
@@ -136,10 +137,10 @@ def test_app_leaves_its_data_only_behind_the_gate_for_that(cluster: FakeSlaves) 
     assert cluster.requests[-1] == "down"
 
 
-def test_data_in_a_volume_of_the_image_has_that_gate_too(cluster: FakeSlaves, image_volumes: dict) -> None:
+def test_data_in_a_volume_of_the_image_has_that_gate_too(cluster: FakeSlaves, task_places: dict) -> None:
     cluster.deploy("/redis", "node3", container={"type": "DOCKER", "docker": {"image": "redis"}})
     (task,) = cluster.tasks("/redis")
-    image_volumes["node3"] = {task["id"]: [DataVolume(Storage.ANONYMOUS, "/data")]}
+    task_places["node3"] = [Place(task["appId"], "node3", DataVolume(Storage.ANONYMOUS, "/data"), task=task["id"])]
     with pytest.raises(GateRefused, match=r"'move-app-data'.*/redis keeps data in anonymous volume at /data"):
         drain("drain-slave", "interrupt-tasks")
     assert cluster.requests == []

@@ -11,7 +11,7 @@ from runbook.engine.gates.approval import Approval
 from runbook.engine.modes import Mode, Status
 from runbook.errors import CheckFailed, GateRefused
 from runbook.pages.board.actions import KillTask, Restart, RollBack, Scale
-from runbook.services.common.host_data import data_volumes
+from runbook.places.volumes import data_volumes
 from runbook.services.marathon.apps.data import MOVE_DATA, RESTART_STATEFUL, AppTransition, SharedVolume
 from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp, NamedAppStep, ScaledApp
 from runbook.services.marathon.client import AppChange, Marathon

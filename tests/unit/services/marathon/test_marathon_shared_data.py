@@ -68,8 +68,8 @@ def timing_out(marathon: Marathon) -> None:
     ("old", "new", "shares"),
     [
         *[({}, {"path": path}, True) for path in ("/opt/db", "/opt//db/", "/opt/db/wal", "/opt", "/opt/db/:/x")],
-        *[({"path": path}, {"path": path}, False) for path in ("/var/run/docker.sock", "/var/log/", "/sys/fs/cgroup")],
-        *[({"path": path}, {"path": path}, True) for path in ("/var/log/db", "/dev/sdb", "/run/db", "/system")],
+        *[({"path": path}, {"path": path}, False) for path in ("/run/db", "/var/log/", "/sys/fs/cgroup")],
+        *[({"path": path}, {"path": path}, True) for path in ("/var/log/db", "/dev/sdb", "/system")],
         ({"path": "/"}, {}, False),
         ({}, {"path": "/"}, False),
         ({"path": "/var/log"}, {"path": "/var/log/new"}, False),

@@ -7,7 +7,7 @@ import pytest
 from runbook.hosts.facts import Unknown
 from runbook.hosts.facts.docker import DockerInfo
 from runbook.hosts.facts.users import HomeDirectory
-from runbook.operations.backup.data.places import HostPlaces
+from runbook.places.host_paths import HostPaths
 from runbook.site import Site
 from tests.support.doubles.marathon import parameters
 from tests.support.models.host import ModelHost
@@ -26,21 +26,21 @@ RESTORED = """
 
 
 @pytest.fixture(scope="module")
-def places() -> HostPlaces:
+def places() -> HostPaths:
     """Those of a host whose Docker is down."""
     host = ModelHost(given={HomeDirectory: "/home/operator", DockerInfo: Unknown("it is stopped")})
     host.write("/etc/docker/daemon.json", '{"graph": "/data/docker/"}')
-    return HostPlaces.read(Site.parse(parameters(5), Path("test.yml")), host.facts(), "operator")
+    return HostPaths.read(Site.parse(parameters(5), Path("test.yml")), host.facts(), "operator")
 
 
 @pytest.mark.parametrize("path", OWN.split())
-def test_what_belongs_to_the_host_is_neither_saved_nor_written(places: HostPlaces, path: str) -> None:
+def test_what_belongs_to_the_host_is_neither_saved_nor_written(places: HostPaths, path: str) -> None:
     assert not places.is_app_data(path)
     assert places.objection_to(path)
 
 
 @pytest.mark.parametrize("path", RESTORED.split())
-def test_data_below_a_directory_of_the_host_is_saved_and_restored(places: HostPlaces, path: str) -> None:
+def test_data_below_a_directory_of_the_host_is_saved_and_restored(places: HostPaths, path: str) -> None:
     assert (places.is_app_data(path), places.find_foreign_content(path), places.objection_to(path)) == (
         True,
         None,
@@ -49,10 +49,10 @@ def test_data_below_a_directory_of_the_host_is_saved_and_restored(places: HostPl
 
 
 @pytest.mark.parametrize("path", ["/usr/lib/jenkins", "/etc/wiki", "/etc/docker/registry", "/home"])
-def test_data_that_could_take_over_the_host_is_only_saved(places: HostPlaces, path: str) -> None:
+def test_data_that_could_take_over_the_host_is_only_saved(places: HostPaths, path: str) -> None:
     assert (places.is_app_data(path), places.find_foreign_content(path)) == (True, None)
     assert places.objection_to(path)
 
 
-def test_a_directory_with_the_root_of_docker_cannot_be_saved(places: HostPlaces) -> None:
+def test_a_directory_with_the_root_of_docker_cannot_be_saved(places: HostPaths) -> None:
     assert places.find_foreign_content("/data") == "/data/docker"

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from runbook.services.common.host_data import data_volumes, host_data
+from runbook.places.volumes import data_volumes, host_data
 
 RUN = "/tmp/mesos/slaves/S0/frameworks/F0/executors/db.1/runs/c0"
 
