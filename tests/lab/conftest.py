@@ -55,6 +55,7 @@ ORDER = (
     "test_zookeeper_archive",
     "test_software_nodes",
     *("test_operations", "test_drain", "test_drills", "test_move_registry", "test_members"),
+    "test_markers",  # its restarts of Docker make the next daily check report the apps that they end
     "test_fleet_nodes",
     *("test_lost_disk", "test_rebuild", "test_layouts", "test_by_hand", "test_notebook_commands"),
 )
