@@ -18,6 +18,8 @@ import pytest
 
 from runbook._util.hashing import sha256
 from runbook.errors import BackupError
+from runbook.operations.backup.data.proof import prove_sqlite
+from runbook.operations.backup.data.summary import TreeSummary
 from runbook.store import Entry, Identities, PartHealth, Recipients, Store, compression
 from runbook.store.proofs import ProofResult, proofs_of
 from tests.support.needs import needs_program
@@ -92,7 +94,7 @@ def test_a_store_of_format_1_is_continued_with_its_files_and_index(old_store: St
         (old_store.root / directory / digest[:2]).mkdir(parents=True, exist_ok=True)
         (old_store.root / directory / digest[:2] / digest).write_bytes(content)
     with old_store.writer("example", Recipients()) as writer:
-        assert json.loads((old_store.root / "store.json").read_text()) == {"format": 3}
+        assert json.loads((old_store.root / "store.json").read_text()) == {"format": 4}
         assert writer.add("same", [ROWS]).stored == digest
         writer.add("new", [ROWS, ROWS])
         new = writer.finish()
@@ -162,6 +164,18 @@ def test_backups_of_format_3_are_read() -> None:
     for backup, night in ((first, b"first"), (second, b"second")):
         with tarfile.open(fileobj=io.BytesIO(backup.read("data/node1/srv/wiki.tar"))) as archive:
             assert [archive.extractfile(member).read() for member in archive] == [b"a" * 200_000, night, b"z" * 200_000]
+
+
+def test_a_backup_of_format_4_is_read() -> None:
+    """tests/payloads/README.md describes it."""
+    backup = Store.open(PAYLOADS / "format-4").find()
+    summaries = {name: TreeSummary.read(backup.chunks(name), name) for name in backup.names("data/")}
+    assert {name: (summary.files, summary.links) for name, summary in summaries.items()} == {
+        "data/node3/@container_fixture/@layer.tar": (1, 0),
+        "data/node3/@container_fixture/volume.tar": (1, 0),
+        "data/node3/srv/fixture.tar": (3, 1),
+    }
+    assert (backup.manifest.data_apps, prove_sqlite(backup).holds) == ({"container:fixture"}, True)
 
 
 @needs_program("age", "jq")
