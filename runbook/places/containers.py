@@ -7,15 +7,16 @@ Sources: the Dockerfile reference; `docker diff`; `Docker::run` in Mesos' docker
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 
 from runbook.hosts.facts import FactUnknown, Found, HostFacts, Unknown
 from runbook.hosts.facts.container_files import LayerChanges
 from runbook.hosts.facts.containers import ContainerDetails, InspectedContainer, running_containers
 from runbook.hosts.facts.fact import AnyFact
-from runbook.hosts.facts.files import HasFiles, LinkStatus
+from runbook.hosts.facts.files import HasFiles, LinkStatus, PathStatus
 from runbook.hosts.facts.processes import TASK_ID
-from runbook.places.files import is_disposable
+from runbook.places.files import find_database_directory, is_disposable
 from runbook.places.place import CONTAINER, FRAMEWORK, NoData, Place
 from runbook.places.system import find_above
 from runbook.places.volumes import DataVolume, Storage, list_mounted
@@ -56,19 +57,32 @@ def _match_sandbox(container: ContainerDetails) -> re.Match[str] | None:
 
 
 def survey_containers(
-    host: HostFacts, containers: Iterable[ContainerDetails], frameworks: Mapping[str, str] = frozendict()
+    host: HostFacts,
+    containers: Iterable[ContainerDetails],
+    frameworks: Mapping[str, str] = frozendict(),
+    unread: Collection[str] = (),
 ) -> list[Place]:
     """Return all places of these containers. It takes three SSH executions at most, however many they are.
 
     It reads their layers, which is slow on devicemapper. What cannot be read becomes the `problem` of its place.
+    `unread`: patterns for `OWNER:layer`, of the layers that are not read.
     """
     containers = list(containers)
     host.load(InspectedContainer(name) for container in containers for name in _list_lenders(container))
     places = [place for container in containers for place in _list_places(host, container, frameworks)]
+    places = [replace(place, problem="it was not read") if _is_among(place, unread) else place for place in places]
     host.load(fact for place in places if (fact := _choose_fact(place)))
     changed = [_list_changed_files(host, place) for place in places]
-    host.load(fact for files in changed for fact in files.values() if fact)
+    roots = {
+        place.container.layer_root for place, paths in zip(places, changed, strict=True) if place.container and paths
+    }
+    # The roots come last: one that still exists shows that its files were looked up in the right place.
+    host.load([*(fact for files in changed for fact in files.values() if fact), *map(PathStatus, roots - {""})])
     return [_judge_content(host, place, files) for place, files in zip(places, changed, strict=True)]
+
+
+def _is_among(place: Place, patterns: Collection[str]) -> bool:
+    return place.volume == LAYER and any(fnmatchcase(f"{place.owner}:layer", pattern) for pattern in patterns)
 
 
 def survey_running(host: HostFacts, names: Collection[str]) -> list[Place]:
@@ -90,8 +104,7 @@ def _list_lenders(container: ContainerDetails) -> list[str]:
 def _list_places(host: HostFacts, container: ContainerDetails, frameworks: Mapping[str, str]) -> Iterator[Place]:
     """Yield the layer and the mounts of a container, with the rules that need no look at their files."""
     layer = Place(name_owner(container, frameworks), host.name, LAYER, container=container, task=find_task(container))
-    has_ended = bool(layer.task) and not container.is_running
-    yield replace(layer, rule=NoData.ENDED) if has_ended else layer
+    yield replace(layer, rule=NoData.ENDED) if layer.has_ended else layer
     lenders = (host[InspectedContainer(name)] for name in _list_lenders(container))
     borrowed = {path for lender in lenders if isinstance(lender, Found) for path in lender.value.mounts.values()}
     for volume, path, name in list_mounted(container.inspected):
@@ -100,7 +113,7 @@ def _list_places(host: HostFacts, container: ContainerDetails, frameworks: Mappi
         place = replace(layer, volume=volume, path=path, docker_name=name, rule=_RULES.get(volume.storage))
         # Marathon still defines what its apps need. Of a job of another framework, only its last container tells.
         is_unused = volume.ends_with_container or not place.owner.startswith(FRAMEWORK)
-        if place.is_data and has_ended and is_unused:
+        if place.is_data and place.has_ended and is_unused:
             place = replace(place, rule=NoData.LEFT_BEHIND)
         elif volume.storage is Storage.UNKNOWN:
             place = replace(place, problem="the runbook cannot read this kind of volume")
@@ -112,7 +125,7 @@ def _list_places(host: HostFacts, container: ContainerDetails, frameworks: Mappi
 def _choose_fact(place: Place) -> AnyFact | None:
     """Return the fact on which it depends whether a place has data; None if that needs no look at it."""
     if place.volume.storage is Storage.LAYER:
-        return LayerChanges(place.container.id) if place.is_data and place.container else None
+        return LayerChanges(place.container.id) if place.container and place.is_data and not place.problem else None
     may_be_empty = place.volume.storage is Storage.ANONYMOUS or place.rule is NoData.LEFT_BEHIND
     # The directory of another driver's volume is empty while no running container mounts it.
     return HasFiles(place.path) if may_be_empty and place.path and not place.volume.driver else None
@@ -124,7 +137,10 @@ def _list_changed_files(host: HostFacts, place: Place) -> dict[str, LinkStatus |
     if not (container and isinstance(fact, LayerChanges) and isinstance(answer := host[fact], Found)):
         return {}
     mounted = [volume.mounted_at for volume, _, _ in list_mounted(container.inspected) if volume.mounted_at]
-    paths = [path for path in _list_leaves(answer.value) if not (is_disposable(path) or find_above(path, mounted))]
+    leaves = [path for path in _list_leaves(answer.value) if not find_above(path, mounted)]
+    # A database needs all that is in its directory, whatever that is called.
+    databases = tuple({f"{directory}/" for directory in map(find_database_directory, leaves) if directory})
+    paths = [path for path in leaves if path.startswith(databases) or not is_disposable(path)]
     return {path: LinkStatus(container.layer_root + path) if container.layer_root else None for path in paths}
 
 
@@ -146,16 +162,21 @@ def _judge_content(host: HostFacts, place: Place, changed: Mapping[str, LinkStat
     if any("\N{REPLACEMENT CHARACTER}" in path for path in changed):
         return replace(place, problem="Docker cannot name its files, because their names are not UTF-8")
     try:
-        files = dict(_measure_files(host, changed))
+        files = dict(_measure_files(host, place, changed))
     except FactUnknown as error:
         return replace(place, problem=f"could not be read: {error.cause}")
-    return replace(place, files=files) if files else replace(place, rule=NoData.LOGS)
+    measured = place.with_files(files)
+    return measured if measured.files else replace(place, rule=NoData.LOGS)
 
 
-def _measure_files(host: HostFacts, changed: Mapping[str, LinkStatus | None]) -> Iterator[tuple[str, int | None]]:
-    """Yield path and size of each regular file with content. What the host cannot see may be one."""
+def _measure_files(
+    host: HostFacts, layer: Place, changed: Mapping[str, LinkStatus | None]
+) -> Iterator[tuple[str, int | None]]:
+    """Yield each path that exists with the bytes of its content; with None if the host cannot see the layer."""
+    root = layer.container.layer_root if layer.container and changed else ""
+    is_visible = bool(root) and host.value(PathStatus(root)) is not None  # the container may have ended meanwhile
     for path, fact in changed.items():
-        if fact is None:
+        if fact is None or not is_visible:
             yield path, None
-        elif (file := host.value(fact)) and file.kind == "file" and file.size:
-            yield path, file.size
+        elif file := host.value(fact):
+            yield path, file.size if file.kind == "file" else 0

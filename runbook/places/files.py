@@ -4,6 +4,7 @@ Sources: hier(7); the documented layouts of SQLite, MySQL, PostgreSQL, MongoDB, 
 """
 
 import re
+from collections.abc import Iterable
 
 SQLITE = b"SQLite format 3\0"
 """The first bytes of a database of SQLite, whatever its name."""
@@ -12,8 +13,8 @@ JOURNALS = ("-wal", "-journal")
 
 _LOG = re.compile(r"(^|/)(logs?/|std(out|err)\b)|[._](log|out|err)([.-][^/]*)?$")
 _DATABASE = re.compile(
-    r"(\.(db|db3|sqlite3?|ibd|MYD|MYI|MAD|MAI|wt|ldb|sst|mdb)|-wal|-journal)$"
-    r"|(^|/)(ibdata\d+|ib_logfile\d+|MANIFEST-\d+|segments_[0-9a-z]+|\d{20}\.log)$"
+    r"[^/]*(\.(db|db3|sqlite3?|ibd|MYD|MYI|MAD|MAI|wt|ns|ldb|sst|mdb)|-wal|-journal)$"
+    r"|(^|/)(ibdata\d+|ib_logfile\d+|MANIFEST-\d+|segments_[0-9a-z]+|\d{20}\.log|journal/j\._\d+)$"
     r"|(^|/)(base/\d+/\d+[^/]*|global/(\d+|pg_control)|pg_(xlog|wal)/[0-9A-F]{24})$"
 )
 _CACHE = re.compile(
@@ -22,6 +23,8 @@ _CACHE = re.compile(
 _TEMPORARY = re.compile(
     r"^/(dev|proc|run|sys|var/lock|var/run)/|/(tmp|temp|logs?)/|\.(pid|lock|sock|tmp)$|/\.[a-z_]*history$"
     r"|^/etc/(hostname|hosts|resolv\.conf)$"
+    # Narrower than `is_log`, because a mistake here loses a file, such as `audit_log.frm`.
+    r"|(/std(out|err)|[._]log|\.out|\.err)([.-][\d._-]*\d)?(\.(gz|bz2|xz|zip|old))?$"
 )
 
 
@@ -36,6 +39,12 @@ def is_database(path: str, head: bytes = b"") -> bool:
     return head.startswith(SQLITE) or bool(_DATABASE.search(path))
 
 
+def find_database_directory(path: str) -> str | None:
+    """Return the directory of the database to which a file is known to belong by its name; None for any other."""
+    match = None if _CACHE.search(path) else _DATABASE.search(path)
+    return path[: match.start()].rstrip("/") if match else None
+
+
 def is_disposable(path: str) -> bool:
     """Return whether a file in a container's own layer is a log, a cache or a temporary file. `path` is absolute.
 
@@ -43,4 +52,16 @@ def is_disposable(path: str) -> bool:
     """
     if _CACHE.search(path):
         return True
-    return not is_database(path) and (is_log(path) or bool(_TEMPORARY.search(path)))
+    is_segment = re.search(r"/\d+\.log$", path) and not re.search("/logs?/", path)  # as those of LevelDB
+    return bool(_TEMPORARY.search(path)) and not (is_segment or is_database(path))
+
+
+def split_journal(path: str) -> tuple[str, str]:
+    """Return the path of the database to which a file belongs, and the ending by which it is a journal, if any."""
+    ending = next((ending for ending in JOURNALS if path.endswith(ending)), "")
+    return path.removesuffix(ending), ending
+
+
+def name_databases(paths: Iterable[str]) -> list[str]:
+    """Return the paths of the databases to which these files belong."""
+    return sorted({split_journal(path)[0] for path in paths})

@@ -43,21 +43,25 @@ _DOCKER = (
 )
 _MESOS = "csi docker meta provisioner replicated_log resource_providers slaves store"
 _SERVICE_ENTRIES = {
-    "mesos.master.work_dir": _MESOS,
-    "mesos.slave.work_dir": _MESOS,
-    "zookeeper.data_dir": "myid version-2 zookeeper_server.pid",
-    "zookeeper.home": "*.jar bin conf contrib lib logs",
+    ("mesos_master", "mesos.master.work_dir"): _MESOS,
+    ("mesos_slave", "mesos.slave.work_dir"): _MESOS,
+    ("zookeeper", "zookeeper.data_dir"): "myid version-2 zookeeper_server.pid",
+    ("zookeeper", "zookeeper.home"): "*.jar bin conf contrib lib logs",
 }
 _DAEMON_LOGS = "lt-mesos-* marathon*.log* mesos-* zookeeper*.log* zookeeper*.out"
 
 
 @dataclass(frozen=True)
 class HostPaths:
-    """The paths that belong to a host or to the cluster. Without `read`, it has only those that every host has."""
+    """The paths that belong to a host or to the cluster. Without `read`, it has only those that every host has.
+
+    `services`: the roles, and `mysql`, whose directories count; None for all.
+    """
 
     site: Site
     docker_roots: tuple[str, ...] = (_DOCKER_ROOT,)
     homes: tuple[str, ...] = ("/root", "/home/centos")
+    services: frozenset[str] | None = None
 
     @classmethod
     def read(cls, site: Site, host: HostFacts, user: str) -> HostPaths:
@@ -81,11 +85,23 @@ class HostPaths:
             if not place.volume.is_writable and path not in (*self.homes, *_TEMPORARY):
                 return replace(place, rule=NoData.HOST)
             return replace(place, problem=f"the host and other programs have files there too; {advice}")
-        if not self.is_app_data(path):
+        on_host = replace(self, services=self._list_services_at(place))
+        if not on_host.is_app_data(path):
             return replace(place, rule=NoData.CLUSTER)
-        if other := self.find_foreign_content(path):
+        if other := on_host.find_foreign_content(path):
             return replace(place, problem=f"it contains {other}, which is the host's or the cluster's; {advice}")
         return place
+
+    def _list_services_at(self, place: Place) -> frozenset[str]:
+        """Return the services of a place's host. Elsewhere, another program may use their usual directories."""
+        site = self.site
+        roles = {role for host in site.hosts if host.name == place.host for role in host.roles}
+        first_slave = next((host.name for host in site.having("mesos_slave")), None)
+        has_mysql = place.owner == mysql_app(site) or place.host == (site.mysql.host or first_slave)
+        return frozenset({*roles, "mysql"} if has_mysql else roles)
+
+    def _has(self, service: str) -> bool:
+        return self.services is None or service in self.services
 
     def is_app_data(self, path: str) -> bool:
         """Return False for a path that is the host's own, that many programs share, or that has a service's state."""
@@ -135,14 +151,15 @@ class HostPaths:
     def _list_service_entries(self) -> Iterator[tuple[str, str]]:
         """Yield each directory of a service, with the patterns of the entries that the service keeps there."""
         yield from ((root, _DOCKER) for root in self.docker_roots)
-        for name, patterns in _SERVICE_ENTRIES.items():
-            yield from ((directory, patterns) for directory in self.site.values_in_use(name))
-        if self.site.having("registry"):
+        for (role, name), patterns in _SERVICE_ENTRIES.items():
+            if self._has(role):
+                yield from ((directory, patterns) for directory in self.site.values_in_use(name))
+        if self.site.having("registry") and self._has("registry"):
             yield self.site.registry.data_dir, "docker"
 
     def _list_services(self, *, has_mysql: bool) -> list[str]:
         directories = [*(directory for directory, _ in self._list_service_entries()), state_path()]
-        if has_mysql and self.site.mysql.volume:
+        if has_mysql and self.site.mysql.volume and self._has("mysql"):
             directories.append(self.site.mysql.volume)
         return directories
 

@@ -39,7 +39,7 @@ class Place:
     owner: the id of an app or pod, or a name with a prefix such as `CONTAINER`. Empty if it is unknown.
     host: empty if the place was found on none. path: where it is on the host; empty for a layer, and if unknown.
     docker_name: the name of a volume of Docker. container: the one that has it. task: the id of that one's task.
-    files: of a layer, the bytes of each file that is data, by its path; None where the size is unknown.
+    files: of a layer with data, the bytes of each path that is kept; None where the size is unknown.
     problem: why it could not be examined, or what is not understood of it. It then counts as data.
     """
 
@@ -59,6 +59,11 @@ class Place:
         return self.rule is None
 
     @property
+    def has_ended(self) -> bool:
+        """Whether it is one of a task whose container no longer runs."""
+        return bool(self.task) and self.container is not None and not self.container.is_running
+
+    @property
     def names(self) -> tuple[str, ...]:
         """What a user may call it after the name of its owner, the most usual first."""
         if self.volume.storage is Storage.LAYER:
@@ -71,8 +76,14 @@ class Place:
         """Its volume; for a layer, with the directories of its data. That text outlasts the growth of the files."""
         if not self.files:
             return self.volume
-        tops = {str(PurePosixPath(*PurePosixPath(path).parent.parts[:3])) for path in self.files}
+        tops = {
+            str(PurePosixPath(*PurePosixPath(path).parent.parts[:3])) for path, size in self.files.items() if size != 0
+        }
         return replace(self.volume, name=f"({first(sorted(tops), 3)})")
+
+    def with_files(self, files: Mapping[str, int | None]) -> Place:
+        """Return a copy of a layer that has these files; none, if all of them are empty, directories or links."""
+        return replace(self, files=files if any(size != 0 for size in files.values()) else {})
 
     def without_files(self, patterns: tuple[str, ...]) -> Place:
         """Return a copy of a layer without the files that a pattern `OWNER:PATH` names, or that lie below such."""
@@ -81,9 +92,7 @@ class Place:
             names = [f"{self.owner}:{path}" for path in (file, *file.parents)]
             return any(fnmatchcase(name, pattern) for name in names for pattern in patterns)
 
-        return replace(
-            self, files={path: size for path, size in self.files.items() if not is_named(PurePosixPath(path))}
-        )
+        return self.with_files({path: size for path, size in self.files.items() if not is_named(PurePosixPath(path))})
 
     def with_disposable(self, patterns: tuple[str, ...]) -> Place:
         """Return a copy without the data that `marathon.disposable_volumes` lets end with its container."""

@@ -127,7 +127,7 @@ class _HostSurvey:
                 return []
             containers = facts.existing(InspectedContainer(row.id) for row in facts.value(AllContainers()) or ())
             wanted = [container for container in containers if is_wanted(name_owner(container, frameworks))]
-            places = survey_containers(facts, wanted, frameworks)
+            places = survey_containers(facts, wanted, frameworks, self.hosts.site.backups.exclude)
             used = {mount.get("Name") for container in containers for mount in container.inspected.get("Mounts") or ()}
             used |= {volume.name for owner in self.owners for volume in owner.volumes}
             unused = {name: driver for name, driver in (facts.value(DockerVolumes()) or {}).items() if name not in used}

@@ -608,6 +608,13 @@ class KeepParameters(Parameters):
     within: Period | None = None
 
 
+class DumpParameters(Parameters):
+    """How an app dumps its database before its data is copied."""
+
+    command: Annotated[str, Field(min_length=1)]  # a command of sh, which runs in each of its containers
+    dump: Annotated[str, Field(pattern=r"^/[^\n]+$")]  # the file or directory in the container that the command writes
+
+
 class BackupParameters(Parameters):
     """The defaults of `runbook backup`, `runbook restore` and the daily check. Options of a command take precedence."""
 
@@ -617,9 +624,7 @@ class BackupParameters(Parameters):
     # What is not saved: an app's data (`/cache`), one of its mounts (`/wiki:/var/cache`), a container
     # (`container:build`), a tree of znodes (`znodes:/kafka`), a program (`software:Java`), or a part (`registry`).
     exclude: tuple[Exclusion, ...] = ()
-    # By `/APP` or `container:NAME`, a command of sh that runs in its containers before their data is copied. It dumps
-    # a database into a saved directory.
-    before_copy: dict[DataOwnerName, Annotated[str, Field(min_length=1)]] = {}
+    before_copy: dict[DataOwnerName, DumpParameters] = {}  # by `/APP` or `container:NAME`, how it dumps its database
     # By `/APP` or `container:NAME`, the seconds for which its containers may be paused while their data is copied.
     pause: dict[DataOwnerName, Annotated[int, Field(strict=True, ge=1, le=3600)]] = {}
     lock_tables: Switch = False  # whether writers wait during the dump of MySQL: for tables other than InnoDB

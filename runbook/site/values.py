@@ -346,7 +346,7 @@ Exclusion = Annotated[
         r"/[a-z0-9*][a-z0-9*./-]*(:[^\n]+)?|znodes:/[^\n]+|(container|framework|software|volume):[^\n]+"
         r"|apps|configuration|data|database|mesos|parameters|registry|software|znodes",
         "something that a backup saves",
-        "write /APP, /APP:PATH, container:NAME, znodes:/PATH, software:NAME, or the name of a part",
+        "write a part, /APP, /APP:PATH, znodes:/PATH, or container:, framework:, volume: or software: with a name",
     ),
 ]
 DataOwnerName = Annotated[

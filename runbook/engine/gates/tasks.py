@@ -44,6 +44,11 @@ def as_repeated(listings: Iterable[TaskListing]) -> tuple[TaskListing, ...]:
     return tuple(replace(listing, is_repeated=True) for listing in listings)
 
 
+def select_quoted(consequence: str, listings: Iterable[TaskListing]) -> list[TaskListing]:
+    """Return the listings that a consequence quotes. A step may have dropped the text of the others."""
+    return [listing for listing in listings if listing.passage and listing.passage in consequence]
+
+
 def without_listings(consequence: str, listings: Iterable[TaskListing]) -> tuple[str, list[AffectedTask]]:
     """Return a consequence without its lists of tasks, and those tasks. A listing that it does not quote is ignored."""
     tasks: list[AffectedTask] = []

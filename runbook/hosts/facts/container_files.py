@@ -9,10 +9,9 @@ import re
 import tarfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Self
 
 from runbook.hosts.facts.docker import LEAVE_STOPPED, DockerFact
-from runbook.hosts.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact
+from runbook.hosts.facts.fact import Fetched, Missing, SingleFact, Unknown
 from runbook.hosts.facts.paths import FILE_SYSTEM, LARGEST
 
 
@@ -77,38 +76,27 @@ id=$1; shift
 
 
 @dataclass(frozen=True)
-class LayerChanges(Fact[Mapping[str, str]]):
+class LayerChanges(SingleFact[Mapping[str, str]]):
     """What a container has added (`A`), changed (`C`) or deleted (`D`) in its own layer, by path.
 
-    With devicemapper, Docker compares the whole file system with the image, which takes seconds for each container.
+    With devicemapper, Docker compares the whole file system with the image, which takes seconds.
     """
 
     id: str
 
     program = DockerFact.program
-    # The blank before each line keeps the name of a file from passing for a heading.
-    script = f"""{LEAVE_STOPPED}\
-for id; do
-  echo "container $id"
-  {{ timeout 120 docker diff "$id" 2>&1; echo "status $?"; }} | sed 's/^/ /'
-done"""
-    seconds = 1800
+    script = f'{LEAVE_STOPPED}exec docker diff "$1"'
+    statuses = (0, 1)
+    seconds = 300
 
-    @classmethod
-    def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[Mapping[str, str]]]:
-        """Return the changes of each container whose listing is whole; Missing for one that was removed meanwhile."""
-        answers: dict[Self, FactAnswer[Mapping[str, str]]] = {}
-        for block in f"\n{fetched.out}".split("\ncontainer ")[1:]:
-            listing, _, status = block.rpartition("\n status ")
-            container, *entries = re.split(r"\n (?=[ACD] /)", listing)
-            name, _, message = container.partition("\n ")
-            if int(status) == 0 and not message:
-                answers[cls(name)] = Found({entry[2:].replace("\n ", "\n"): entry[0] for entry in entries})
-            elif "No such container" in message:
-                answers[cls(name)] = Missing()
-            else:
-                answers[cls(name)] = Fetched(int(status), err=message).failure("docker diff")
-        return answers
+    def read(self, fetched: Fetched) -> Mapping[str, str] | Missing | Unknown:
+        """Return the changes; Missing if the container was removed meanwhile. A name may have line breaks."""
+        if fetched.status:
+            return Missing() if "No such container" in fetched.err else fetched.failure("docker diff")
+        unexpected, *entries = re.split(r"\n(?=[ACD] /)", f"\n{fetched.out}".removesuffix("\n"))
+        if unexpected:
+            raise ValueError("`docker diff` printed something else than changes")
+        return {entry[2:]: entry[0] for entry in entries}
 
 
 @dataclass(frozen=True)

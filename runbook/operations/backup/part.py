@@ -14,7 +14,7 @@ from runbook.engine.gates.request import GateRequest
 from runbook.engine.hosts import Hosts
 from runbook.operations.backup.exclusions import is_excluded
 from runbook.operations.backup.selection import BackupSelection
-from runbook.store import Backup, BackupWriter
+from runbook.store import Backup, BackupManifest, BackupWriter
 from runbook.store.attempts import ItemChange
 from runbook.store.directory import StoreDirectory
 
@@ -122,6 +122,11 @@ class Part(ABC):
 
         What no backup can save is named in `writer.uncovered`.
         """
+
+    @classmethod
+    def can_prove(cls, manifest: BackupManifest) -> bool:
+        """Return whether a backup has this part, with something that `prove` checks."""
+        return cls.prove is not Part.prove and cls.name in manifest.parts
 
     def prove(self, backup: Backup) -> CheckOutcome | None:
         """Load the part into a scratch server, compare, and remove the server. None if the part has no such proof.

@@ -108,7 +108,7 @@ class RestoreRun:
         self.undo.name_way_back()
         self.undo.end()
         if failed:
-            hint = "all else is restored; fix the causes above, and restore again"
+            hint = "all else is restored; follow the advice on each item above, or fix its cause and restore again"
             raise StepFailed(f"{first(failed, 10)}: still different from the backup after the restore", hint)
         for part in self.parts:
             part.check_working(self.backup, {item.subject for item in self.done.get(part.name, ())})

@@ -41,7 +41,7 @@ from runbook.store.damage import StoreDamage
 from runbook.store.directory import StoreDirectory
 from runbook.store.layout import MARKER
 from runbook.store.ledger import LossLedger, VanishedStore
-from runbook.store.proofs import ProofResult, keep_proofs, list_provable
+from runbook.store.proofs import ProofResult, keep_proofs
 from runbook.views.findings import Finding
 from runbook.views.tables import Table
 
@@ -323,8 +323,8 @@ class ProveBackup(Operation):
         self._kinds = [kind for kind in PARTS if kind.prove is not Part.prove]
         # The parts without a proof do not count for `last`: a dead host must not keep a new dump from being proved.
         backups = self.arguments.history(self.site)
-        candidates = {kind.name: last(backups, [kind.name], {}) for kind in self._kinds}
-        newest = {part: item for part, item in candidates.items() if item and part in list_provable(item.manifest)}
+        candidates = {kind: last(backups, [kind.name], {}) for kind in self._kinds}
+        newest = {kind.name: item for kind, item in candidates.items() if item and kind.can_prove(item.manifest)}
         by_date = sorted(newest, key=lambda name: newest[name].manifest.started)
         self._backup = self.arguments.find(self.site, by_date[-1:], choices=self.choices)
         self._newest = newest if self.arguments.backup == "last" else {}
@@ -340,7 +340,7 @@ class ProveBackup(Operation):
         A plan only checks the files. Raises BackupError, and StepFailed if a part differs or could not be tried.
         """
         backup = self._backup
-        kinds = [kind for kind in self._kinds if kind.name in list_provable(backup.manifest)]
+        kinds = [kind for kind in self._kinds if kind.can_prove(backup.manifest)]
         self._warn_of_other_backups()
         if self.mode is Mode.PLAN:
             return self._check_files_only([kind.name for kind in kinds])

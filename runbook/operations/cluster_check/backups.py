@@ -26,7 +26,7 @@ from runbook.store.attempts import unfinished_restores
 from runbook.store.damage import StoreDamage
 from runbook.store.ledger import LossLedger
 from runbook.store.manifest import CLOCK_SKEW
-from runbook.store.proofs import ProofResult, list_provable, proofs_of, refuted
+from runbook.store.proofs import ProofResult, proofs_of, refuted
 from runbook.views.findings import Finding, Severity
 
 MAKE = "run `runbook backup SITE` (with --directory DIR unless backups.store is set)"
@@ -142,7 +142,7 @@ def _judge_part_backups(
         yield finding
     if part in refuted(last):  # a later proof of an older backup must not hide this
         yield _judge_last_proof(part, [last], limits, now)
-    elif part in list_provable(last.manifest):
+    elif kind.can_prove(last.manifest):
         yield _judge_last_proof(part, backups, limits, now)
 
 

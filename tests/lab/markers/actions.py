@@ -46,8 +46,16 @@ class Play:
     def find_faults(self):
         """Return the kinds whose marker is gone unannounced, and the plan's text."""
         scene = self.owner.scene
+        actions = {
+            "backup": self._backup,
+            "drain": self._drain,
+            "deployment": self._deployment,
+            "retirement": self._retirement,
+            "container-step": self._container_step,
+            **dict.fromkeys(_RESTARTS, self._restart),
+        }
         with self.owner.planted(lambda: self._run_step("apply", "first", "--yes")):
-            plan, kept = getattr(self, f"_{scene.action.replace('-', '_')}")()
+            plan, kept = actions[scene.action]()
         return [kind for kind in scene.kinds if kind not in kept and not is_named(plan, kind)], plan
 
     def _runbook(self, *words, statuses=(0,)):
@@ -112,8 +120,6 @@ class Play:
             return plan, self.owner.list_readable()
         finally:
             self._runbook("apply", self.site, *scope, "--yes")
-
-    _docker_restart = _slave_reset = _restart
 
     def _deployment(self):
         file = self._write_site(lambda site: site["apps"].update({NAME: self.owner.definition | {"mem": 33}}))

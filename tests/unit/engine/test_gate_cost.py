@@ -52,7 +52,7 @@ def test_plan_and_refusal_sum_up_300_hosts() -> None:
     text = CostText().text(GateCost.recorded(expected(approval, request)))
     assert text.splitlines() == [
         "  node1, node2, node3 and 297 more: service docker: the restart ends the containers below",
-        "    /db: its only task on node300; data in /srv/db; the data stays on that host",
+        "    /db: its only task on node300; data in /srv/db; that stays on the host",
         "    /web: 300 of 400 tasks on node1, node2, node3 and 297 more",
     ]
     with pytest.raises(GateRefused, match=f"restart-docker on node1, node2, node3 and 297 more\n{text}\n"):

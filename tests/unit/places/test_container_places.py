@@ -48,6 +48,7 @@ def test_every_mount_is_a_place():
     [
         *((path, True) for path in ("/opt/app/issues.sqlite", "/srv/uploads/1.png", "/etc/app.conf", "/data/7.log")),
         *((path, True) for path in ("/tmp/app.db", f"/tmp/kafka-logs/t-0/{0:020}.log", "/var/lib/logstash/queue")),
+        *((path, True) for path in ("/db/shop/audit_log.frm", "/app/check_out.json")),
         *((path, False) for path in ("/var/log/app/20270109.log", "/app/server.log.1.gz", "/run/nginx.pid")),
         *((path, False) for path in ("/app/__pycache__/a.pyc", "/var/cache/yum/primary.sqlite", "/root/.bash_history")),
     ],
@@ -61,7 +62,7 @@ def test_a_layer_has_the_files_with_content_outside_of_its_mounts():
     layer = {"/opt/tracker/db/issues": "rows", "/opt/started": "", "/data/hidden": "x", "/app.log": "line"}
     (place, _) = survey_containers(host.facts(), [add_owner(host, "db", bind("/srv/db"), layer=layer)])
     assert (place.files, str(place.described)) == (
-        {"/opt/tracker/db/issues": 4},
+        {"/opt/tracker/db/issues": 4, "/opt/started": 0},
         "the container's own files (/opt/tracker)",
     )
     assert place.with_disposable(("container:db:/opt",)).rule is NoData.DECLARED
@@ -101,15 +102,35 @@ def test_a_borrowed_volume_outlasts_its_borrower():
     assert (place.is_data, place.volume.ends_with_container) == (True, False)
 
 
-def test_each_container_of_a_listing_has_its_own_answer():
-    out = "container a\n C /opt\n A /opt/two\n status 0\n status 0\ncontainer b\n status 0\n"
-    out += (
-        "container c\n Error response from daemon: No such container: c\n status 1\ncontainer d\n A /x\n status 124\n"
-    )
-    answers = LayerChanges.parse([], Fetched(0, out))
-    assert [answers[LayerChanges(name)] for name in "abc"] == [
-        Found({"/opt": "C", "/opt/two\nstatus 0": "A"}),
-        Found({}),
-        Missing(),
-    ]
-    assert isinstance(answers[LayerChanges("d")], Unknown)
+def test_a_database_keeps_its_whole_directory():
+    host = running_docker()
+    layer = {"/pg/base/1/2": "rows", "/pg/base/1/3": "", "/pg/pg_log/a.log": "line", "/app.log": "line"}
+    (place,) = survey_containers(host.facts(), [add_owner(host, "db", layer=layer)])
+    assert place.files == {"/pg/base/1/2": 4, "/pg/base/1/3": 0, "/pg/pg_log/a.log": 4}
+
+
+def test_a_container_that_ends_during_the_survey_keeps_its_files():
+    host = running_docker()
+    container = add_owner(host, "db", layer={"/opt/rows": "x"})
+    host.files = {}
+    assert survey_containers(host.facts(), [container])[0].files == {"/opt/rows": None}
+
+
+def test_an_excluded_layer_is_not_read():
+    host = running_docker()
+    container = add_owner(host, "db")
+    host.given[LayerChanges(container.id)] = pytest.fail
+    assert survey_containers(host.facts(), [container], unread=["container:*:layer"])[0].is_data
+
+
+@pytest.mark.parametrize(
+    ("fetched", "answer"),
+    [
+        (Fetched(0, "C /opt\nA /opt/two\nlines\n"), Found({"/opt": "C", "/opt/two\nlines": "A"})),
+        (Fetched(0), Found({})),
+        (Fetched(1, err="Error response from daemon: No such container: c"), Missing()),
+        (Fetched(1, "A /x\n", "devmapper: no device"), Unknown("devmapper: no device")),
+    ],
+)
+def test_the_answers_of_docker_diff(fetched, answer):
+    assert LayerChanges.parse([LayerChanges("c")], fetched) == {LayerChanges("c"): answer}

@@ -8,6 +8,8 @@ from runbook.hosts.facts import Unknown
 from runbook.hosts.facts.docker import DockerInfo
 from runbook.hosts.facts.users import HomeDirectory
 from runbook.places.host_paths import HostPaths
+from runbook.places.place import NoData, Place
+from runbook.places.volumes import DataVolume, Storage
 from runbook.site import Site
 from tests.support.doubles.marathon import parameters
 from tests.support.models.host import ModelHost
@@ -52,6 +54,12 @@ def test_data_below_a_directory_of_the_host_is_saved_and_restored(places: HostPa
 def test_data_that_could_take_over_the_host_is_only_saved(places: HostPaths, path: str) -> None:
     assert (places.is_app_data(path), places.find_foreign_content(path)) == (True, None)
     assert places.objection_to(path)
+
+
+@pytest.mark.parametrize(("host", "rule"), [("node1", NoData.CLUSTER), ("elsewhere", None)])
+def test_the_directory_of_a_service_is_data_on_a_host_without_it(places: HostPaths, host: str, rule: NoData) -> None:
+    path = places.site.zookeeper.data_dir
+    assert places.judge(Place("container:kafka", host, DataVolume(Storage.PATH, path), path)).rule is rule
 
 
 def test_a_directory_with_the_root_of_docker_cannot_be_saved(places: HostPaths) -> None:

@@ -319,6 +319,7 @@ def of_steps(section: str, **values: object) -> dict[str, Case]:
 
 
 OWN = {"allowed_flags": ["logging_level"], "allowed_drop_ins": ["limits.conf"]}
+DUMPED = {"backups.before_copy": {"/web": {"command": "sync", "dump": "/a"}}}
 TWO_HOSTS = {"hosts.2.roles": ["docker"]}
 DOCKER_ONLY = {"hosts": [{"name": "node1", "address": "192.0.2.1", "roles": ["docker"]}]}
 HTTPS = {"marathon.https_port": 8443, "mesos.slave.ports": "[8700-9000]"}
@@ -444,9 +445,10 @@ CASES: dict[str, Case] = {
     "backups.recipients": Case(["second.pub"], backup, BACKUPS),
     "backups.identity": Case("backup.key", of_site(restore), BACKUPS),
     "backups.exclude": Case(["software"], backup, BACKUPS),
-    "backups.before_copy": Case(
-        {"/web": "sync"}, of_site(lambda site: site.backups.before_copy)
-    ),  # test_backup_fates.py
+    **{
+        f"backups.before_copy./web.{name}": Case("/bin/other", of_site(lambda site: site.backups.before_copy), DUMPED)
+        for name in ("command", "dump")  # test_backup_fates.py
+    },
     "backups.pause": Case({"/web": 5}, of_site(lambda site: site.backups.pause)),  # test_backup_fates.py
     "backups.volatile": Case(["shop.j*"], of_site(volatile)),
     "backups.lock_tables": Case(True, backup, BACKUPS),
@@ -457,7 +459,14 @@ CASES: dict[str, Case] = {
     "backups.keep.within": Case("2d", of_site(pruned)),
     "notify": Case("page-operator", record, DOCKER_ONLY),
 }
-KEYS = {"hosts": "0", "approvals": "0", "accepted_warnings": "0", "images": "other", "artifacts": "marathon"}
+KEYS = {
+    "hosts": "0",
+    "approvals": "0",
+    "accepted_warnings": "0",
+    "images": "other",
+    "artifacts": "marathon",
+    "before_copy": "/web",
+}
 """The element of each list or mapping of sections that the cases change."""
 
 

@@ -343,6 +343,7 @@ class TestProduction:
             "registry.tls",
             "approvals",
             "accepted_warnings",
+            "backups.before_copy",
         }  # shown in a comment: null or empty by default
         fields = {name for name in fields_of(Site) if not any(name.startswith(f"{section}.") for section in optional)}
         assert len(fields) > 100

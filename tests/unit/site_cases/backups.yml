@@ -21,4 +21,4 @@ backups:
 #| backups.yml:10: backups.keep.within: '2 days' is not a period
 #|   hint: write years, months, weeks, days and hours as y, m, w, d and h, for instance 2d or 1y6m
 #| backups.yml:11: backups.exclude[0]: 'wiki' is not something that a backup saves
-#|   hint: write /APP, /APP:PATH, container:NAME, znodes:/PATH, software:NAME, or the name of a part
+#|   hint: write a part, /APP, /APP:PATH, znodes:/PATH, or container:, framework:, volume: or software: with a name

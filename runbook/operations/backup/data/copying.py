@@ -3,12 +3,10 @@
 import math
 import posixpath
 import tarfile
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
 from runbook.engine.hosts import Hosts
-from runbook.errors import StepFailed
-from runbook.hosts.facts.containers import InspectedContainer
 from runbook.hosts.facts.files import PathStatus
 from runbook.operations.backup.archives import checked, counted
 from runbook.operations.backup.data.directory import AppDirectory
@@ -17,6 +15,7 @@ from runbook.operations.backup.data.single_file import AppFile
 from runbook.operations.backup.data.volumes import DataOrigin
 from runbook.places.files import SQLITE, is_database, is_log
 from runbook.places.place import Place
+from runbook.places.system import find_above
 
 
 @dataclass
@@ -25,18 +24,20 @@ class PlaceCopy:
 
     amounts: its counts of `files`, their `bytes`, and `logs`. warnings: those of tar. sqlite: its number of such files.
     changed: the paths in the archive of the files of databases that changed. `find_changes` sets it.
+    dumps: paths in the archive at or below which a dump is expected. dumped: when one with content was last written.
     """
 
     hosts: Hosts
     origin: DataOrigin
     place: Place
+    dumps: Collection[str] = ()
+    dumped: float = 0.0
     amounts: dict[str, int] = field(default_factory=lambda: {"files": 0, "bytes": 0, "logs": 0})
     warnings: list[str] = field(default_factory=list)
     sqlite: int = 0
     changed: list[str] = field(default_factory=list)
     _root: str = ""
     _databases: dict[str, float] = field(default_factory=dict)  # the time of each one's last change
-    _newest_other: float = 0.0
 
     def read(self) -> Iterator[bytes]:
         """Return the chunks of the archive. Raises the `ARCHIVE_ERRORS`, also while they are read."""
@@ -47,16 +48,17 @@ class PlaceCopy:
         if not (origin.is_layer and self.place.container):
             source = AppDirectory(origin.host, self._root)
             return counted(lambda: source.archive(hosts, self.warnings, listed=True), name, self._count)
-        container = hosts.reading(origin.host).value(InspectedContainer(self.place.container.id))  # for its process
-        if container is None:
-            raise StepFailed(f"{name}: its container was removed", "back up again")
+        container, files = self.place.container, self.place.files
         self._root = container.layer_root
-        return checked(read_layer(hosts, origin.host, container, self.place.files, self.warnings), name, self._count)
+        self._databases = {path[1:]: math.nan for path in files if is_database(path)}  # changed, unless it arrives
+        return checked(read_layer(hosts, origin.host, container, files, self.warnings), name, self._count)
 
     def _count(self, member: tarfile.TarInfo, head: bytes) -> None:
+        path = self.origin.path if self.origin.is_file else posixpath.normpath(member.name)
+        if not member.isreg():
+            self._databases.pop(path, None)
         if member.isdir():
             return
-        path = self.origin.path if self.origin.is_file else posixpath.normpath(member.name)
         if is_log(path) and not head.startswith(SQLITE):
             self.amounts["logs"] += 1
         else:
@@ -65,8 +67,8 @@ class PlaceCopy:
         self.sqlite += head.startswith(SQLITE)
         if member.isreg() and is_database(path, head):
             self._databases[path] = member.mtime
-        elif member.isreg() and not (is_log(path) or path.endswith("-shm")):
-            self._newest_other = max(self._newest_other, member.mtime)
+        if member.size and find_above(path, self.dumps):
+            self.dumped = max(self.dumped, member.mtime)
 
     def find_changes(self) -> None:
         """Set `changed`, once the archive is read. Raises FactUnknown, and the errors of a connection.
@@ -87,8 +89,3 @@ class PlaceCopy:
             return file is None or not math.isclose(file.modified, self._databases[path], rel_tol=0, abs_tol=1e-5)
 
         self.changed = sorted(filter(has_changed, self._databases))
-
-    def has_file_since(self, time: float) -> bool:
-        """Return whether the copy has a settled file, other than a log, that was written at this time or later."""
-        settled = (written for path, written in self._databases.items() if path not in self.changed)
-        return max([self._newest_other, *settled]) >= time

@@ -6,14 +6,14 @@ import pandas as pd
 
 from runbook._util.wording import first, size
 from runbook.operations.backup.data.directory import AppDirectory
-from runbook.operations.backup.data.fates import DataFates, Fate, PlaceFate
+from runbook.operations.backup.data.fates import BackupFate, DataFates, PlaceFate
 from runbook.places.place import NoData, Place
 from runbook.places.volumes import Storage
 from runbook.views.cells import Cell
 from runbook.views.tables import Table
 
 _COLUMNS = ["owner", "host", "path", "size", "fate", "reason"]
-_SYMBOLS = {Fate.NOT_SAVED: "✗", Fate.SAVED: "✓"}
+_SYMBOLS = {BackupFate.NOT_SAVED: "✗", BackupFate.SAVED: "✓"}
 
 
 def tabulate_fates(fates: DataFates, usage: Mapping[AppDirectory, int]) -> Table:
@@ -30,10 +30,10 @@ def list_fate_lines(fates: DataFates, usage: Mapping[AppDirectory, int]) -> list
     """Return a line for each place that has data, or that an ended task has left behind."""
     lines = []
     for item in _sort_fates(fates):
-        if item.fate is not Fate.DISPOSABLE or item.reason in (NoData.LEFT_BEHIND, NoData.DECLARED):
+        if item.fate is not BackupFate.DISPOSABLE or item.reason in (NoData.LEFT_BEHIND, NoData.DECLARED):
             owner, host, path = _describe_place(item.place)
             amount = _size_cell(item, usage)
-            words = [owner, f"{host}:{path}" if host else path, f"({amount})" if amount else ""]
+            words = [owner, _join_host(host, path), f"({amount})" if amount else ""]
             fate = ": ".join(filter(None, [item.fate, item.reason]))
             lines.append(f"  {_SYMBOLS.get(item.fate, '–')} {' '.join(filter(None, words))}: {fate}")
     return list(dict.fromkeys(lines))
@@ -42,7 +42,7 @@ def list_fate_lines(fates: DataFates, usage: Mapping[AppDirectory, int]) -> list
 def describe_left_behind(fates: DataFates, retired: Sequence[str]) -> list[str]:
     """Describe what no owner uses any more. `retired`: the items of the last backup that this one no longer has."""
     places = (item.place for item in _sort_fates(fates) if item.reason is NoData.LEFT_BEHIND)
-    left = list(dict.fromkeys("{1}:{2} of {0}".format(*_describe_place(place)) for place in places))
+    left = list(dict.fromkeys(f"{_join_host(*at)} of {owner}" for owner, *at in map(_describe_place, places)))
     texts = [f"{NoData.LEFT_BEHIND}: {first(left, 10)}"] if left else []
     shared = {f"data {item.place.host}:{item.place.path}" for item in fates.fates if item.copy}
     if gone := [item.removeprefix("data ") for item in retired if item not in shared and ":/@" not in item]:
@@ -52,8 +52,8 @@ def describe_left_behind(fates: DataFates, retired: Sequence[str]) -> list[str]:
 
 def _sort_fates(fates: DataFates) -> list[PlaceFate]:
     """Return the fates in the order of the table, without the paths that a definition names and a host lacks."""
-    order = list(Fate)
-    shown = (item for item in fates.fates if item.fate is not Fate.VANISHED or item.place.container)
+    order = list(BackupFate)
+    shown = (item for item in fates.fates if item.fate is not BackupFate.VANISHED or item.place.container)
     return sorted(shown, key=lambda item: (order.index(item.fate), _describe_place(item.place)))
 
 
@@ -66,6 +66,12 @@ def _describe_place(place: Place) -> tuple[str, str, str]:
         return place.owner, place.host, volume.name
     is_telling = place.path and volume.storage is not Storage.SANDBOX
     return place.owner, place.host, place.path if is_telling else str(volume)
+
+
+def _join_host(host: str, path: str) -> str:
+    if not host:
+        return path
+    return f"{host}:{path}" if path.startswith("/") else f"{path} on {host}"
 
 
 def _size_cell(item: PlaceFate, usage: Mapping[AppDirectory, int]) -> Cell:

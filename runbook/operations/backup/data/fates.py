@@ -1,20 +1,22 @@
 """Give each place of the survey exactly one fate in a backup."""
 
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
 from runbook.engine.hosts import Hosts
-from runbook.errors import HostTimeout
+from runbook.errors import HostTimeout, StepFailed
 from runbook.hosts.facts import FactUnknown
+from runbook.hosts.facts.containers import InspectedContainer
 from runbook.operations.backup.archives import ARCHIVE_ERRORS
 from runbook.operations.backup.data.directory import AppDirectory, DirectoryState, prefetch_states
 from runbook.operations.backup.data.other_parts import OtherParts
 from runbook.operations.backup.data.owners import ReportedOwners
 from runbook.operations.backup.data.volumes import DataOrigin
 from runbook.operations.backup.exclusions import advise_excluding, is_excluded
-from runbook.places.place import NoData, Place
+from runbook.places.containers import survey_containers
+from runbook.places.place import FRAMEWORK, NoData, Place
 from runbook.places.survey import CONTAINERS, MOUNTS, PlaceSurvey, is_persistent_volume
 from runbook.places.system import find_above
 from runbook.places.volumes import DataVolume, Storage
@@ -24,7 +26,7 @@ _WITHOUT_FILES = (NoData.EMPTY, NoData.LOGS, NoData.ENDED, NoData.LEFT_BEHIND)
 _TASKS = DataVolume(Storage.UNKNOWN, "tasks of Mesos")
 
 
-class Fate(StrEnum):
+class BackupFate(StrEnum):
     """What a backup does with a place. `NOT_SAVED` makes it partial."""
 
     NOT_SAVED = "not saved"
@@ -39,7 +41,7 @@ class PlaceFate:
     """The fate of a place, and the reason for it. `copy`: the name under which the part `data` saves its files."""
 
     place: Place
-    fate: Fate
+    fate: BackupFate
     reason: str = ""
     copy: AppDirectory | None = None
 
@@ -80,11 +82,12 @@ class DataFates:
         if reported.problem:
             places.append(Place("", "", _TASKS, problem=reported.problem))
         # An ended task proves no owner: its app may be deleted.
-        lasting = (place.owner for place in places if place.is_data or not place.task)
+        lasting = (place.owner for place in places if place.is_data or not place.has_ended)
         self._existing = {*lasting, *(owner.name for owner in reported.owners)}
         self.unread = {place.host for place in places if place.volume == CONTAINERS}
         self.running |= {place.owner for place in places if place.container and place.container.is_running}
-        self.fates = self._decide([place for place in places if place.owner or not only_named], parts)
+        self._other_parts = OtherParts(hosts, self.survey, parts)
+        self.fates = self._decide([place for place in places if place.owner or not only_named])
         self.unknown = dict(self._list_unknown())
 
     def group_places(self) -> dict[AppDirectory, list[Place]]:
@@ -95,7 +98,18 @@ class DataFates:
                 groups[item.copy].append(item.place)
         return groups
 
-    def change_fate(self, name: AppDirectory, fate: Fate, reason: str = "") -> None:
+    def survey_again(self, layer: Place) -> Place:
+        """Return a layer with the files that it has now. Raises StepFailed, and the errors of a connection."""
+        host = self._hosts.reading(layer.host)
+        containers = host.existing([InspectedContainer(layer.container.id)] if layer.container else [])
+        now = next(iter(survey_containers(host, containers)), None)
+        if now is None or now.rule is NoData.ENDED or now.problem:
+            reason = now.problem if now and now.problem else "its container has ended"
+            raise StepFailed(f"{layer.host}: the files of {layer.owner}: {reason}", "back up again")
+        now = replace(now, owner=layer.owner).with_disposable(self._site.marathon.disposable_volumes)
+        return self._other_parts.reduce(now).without_files(self._site.backups.exclude)
+
+    def change_fate(self, name: AppDirectory, fate: BackupFate, reason: str = "") -> None:
         """Give another fate to all places of a copy, after an attempt to make it."""
         self.fates = [replace(item, fate=fate, reason=reason) if item.copy == name else item for item in self.fates]
 
@@ -111,12 +125,17 @@ class DataFates:
         return {item.place.owner for item in (*self._list_lacking(), *half_restored)}
 
     def _list_lacking(self) -> list[PlaceFate]:
-        return [item for item in self.fates if item.fate is Fate.NOT_SAVED and item.place.is_data]
+        return [item for item in self.fates if item.fate is BackupFate.NOT_SAVED and item.place.is_data]
+
+    def list_absent(self, owners: Iterable[str]) -> list[str]:
+        """Return those of these owners that were looked for, and not found."""
+        looked_for = (owner for owner in owners if owner in self._named or not self._only_named)
+        return sorted(owner for owner in looked_for if owner not in self._existing and not self.unread)
 
     def has_vanished(self, origin: DataOrigin, owners: Sequence[str]) -> bool:
         """Return whether a place of an earlier backup is gone although its owner still needs it."""
         if not origin.inside:
-            return any(item.fate is Fate.VANISHED and item.item == origin.name.item for item in self.fates)
+            return any(item.fate is BackupFate.VANISHED and item.item == origin.name.item for item in self.fates)
         owner = owners[0]
         if owner not in self._existing or not self._is_wanted(owner) or owner in self.incomplete:
             return False
@@ -126,11 +145,17 @@ class DataFates:
 
     def is_retired(self, origin: DataOrigin, owners: Sequence[str]) -> bool:
         """Return whether a place of an earlier backup is no longer saved for a reason: each of its owners is gone, or
-        leaves it out by name. Or another host's copy of a shared directory stands for it.
+        leaves it out by name. Or another host's copy of a shared directory stands for it. Or it comes and goes in
+        ordinary work: a layer without a database, and the volume of a job.
         """
         if origin.name in self.origins:
             return False
         if (origin.host, origin.path) in self._copies:
+            return True
+        is_passing = (origin.is_layer and not origin.has_database) or (
+            origin.inside and owners[0].startswith(FRAMEWORK)
+        )
+        if is_passing and origin.host not in self.unread:
             return True
         names = {origin.path, origin.volume, origin.inside}
         if is_persistent_volume(origin.path):
@@ -160,35 +185,36 @@ class DataFates:
 
     def _list_unknown(self) -> Iterator[tuple[str, str]]:
         """Yield the item and the reason for each named owner of which nothing is saved, or lacking."""
-        known = {item.place.owner for item in self.fates if item.fate is Fate.NOT_SAVED or item.copy in self.origins}
+        known = {
+            item.place.owner for item in self.fates if item.fate is BackupFate.NOT_SAVED or item.copy in self.origins
+        }
         for name in (name for name in self._named if name not in known):
             if name in self._existing:
                 yield f"app {name}", f"{name} has no data directory that can be saved"
             else:
                 yield f"app {name}", "Marathon has no such app" if name.startswith("/") else "no host has shown it"
 
-    def _decide(self, places: Sequence[Place], parts: Collection[str] | None) -> list[PlaceFate]:
+    def _decide(self, places: Sequence[Place]) -> list[PlaceFate]:
         """Return the fate of each place. Those that need a look at their host take a fixed number of executions."""
-        other_parts = OtherParts(self._hosts, self.survey, parts)
-        decided = [self._decide_by_name(other_parts.reduce(place), other_parts) for place in places]
-        to_copy = [item.place for item in decided if item.fate is Fate.SAVED and not item.reason]
+        decided = [self._decide_by_name(self._other_parts.reduce(place)) for place in places]
+        to_copy = [item.place for item in decided if item.fate is BackupFate.SAVED and not item.reason]
         paths = defaultdict(list)
         for place in (place for place in to_copy if place.path):
             paths[place.host].append(place.path)
         for host, on_host in paths.items():
             prefetch_states(self.survey.readings[host], on_host)
-        others = [item for item in decided if item.fate is not Fate.SAVED or item.reason]
+        others = [item for item in decided if item.fate is not BackupFate.SAVED or item.reason]
         copied = [self._decide_by_state(place) for place in sorted(to_copy, key=_rank_place)]
         return [*copied, *map(self._join_copy, others)]
 
-    def _decide_by_name(self, place: Place, other_parts: OtherParts) -> PlaceFate:
+    def _decide_by_name(self, place: Place) -> PlaceFate:
         """Return the fate that needs no look at a place's host. `SAVED` without a reason: it is to be copied."""
         if place.volume == _EVERYTHING:
-            return PlaceFate(place, Fate.EXCLUDED, "named in backups.exclude")
-        if part := other_parts.find_part(place):
-            if other_parts.is_saved(part):
-                return PlaceFate(place, Fate.SAVED, f"by the part {part}")
-            return PlaceFate(place, Fate.EXCLUDED, f"the part {part} is left out")
+            return PlaceFate(place, BackupFate.EXCLUDED, "named in backups.exclude")
+        if part := self._other_parts.find_part(place):
+            if self._other_parts.is_saved(part):
+                return PlaceFate(place, BackupFate.SAVED, f"by the part {part}")
+            return PlaceFate(place, BackupFate.EXCLUDED, f"the part {part} is left out")
         if place.is_data or place.rule is NoData.LEFT_BEHIND:
             rest = place.without_files(self._site.backups.exclude)
             names = [f"{place.owner}:{name}" for name in place.names]
@@ -196,13 +222,13 @@ class DataFates:
                 place.files and not rest.files
             ):
                 self.excluded.update(matched or names)
-                return PlaceFate(place, Fate.EXCLUDED, "named in backups.exclude")
+                return PlaceFate(place, BackupFate.EXCLUDED, "named in backups.exclude")
             place = rest
         if place.rule is not None:
-            return PlaceFate(place, Fate.DISPOSABLE, place.rule)
+            return PlaceFate(place, BackupFate.DISPOSABLE, place.rule)
         if place.problem:
-            return PlaceFate(place, Fate.NOT_SAVED, self._explain_problem(place))
-        return PlaceFate(place, Fate.SAVED)
+            return PlaceFate(place, BackupFate.NOT_SAVED, self._explain_problem(place))
+        return PlaceFate(place, BackupFate.SAVED)
 
     def _explain_problem(self, place: Place) -> str:
         """Return a place's problem, with the way to exclude it, unless the cause is a host that does not answer."""
@@ -220,19 +246,19 @@ class DataFates:
             origin = origin.changed(path=f"{origin.path}+")
         if origin.is_layer:
             self.origins[origin.name] = origin
-            return PlaceFate(place, Fate.SAVED, copy=origin.name)
+            return PlaceFate(place, BackupFate.SAVED, copy=origin.name)
         try:
             state = self._examine(AppDirectory(place.host, place.path))
         except ARCHIVE_ERRORS as error:
-            return PlaceFate(place, Fate.NOT_SAVED, error.message)
+            return PlaceFate(place, BackupFate.NOT_SAVED, error.message)
         if state.marked:
             self.marked.add(origin.name)
         if state.kind == "absent" and state.marked:
-            return PlaceFate(place, Fate.NOT_SAVED, "an interrupted restore has not put it in place", origin.name)
+            return PlaceFate(place, BackupFate.NOT_SAVED, "an interrupted restore has not put it in place", origin.name)
         if state.kind == "absent":
-            return PlaceFate(place, Fate.VANISHED, "it does not exist")
+            return PlaceFate(place, BackupFate.VANISHED, "it does not exist")
         if state.kind == "other":
-            return PlaceFate(place, Fate.DISPOSABLE, NoData.SPECIAL)
+            return PlaceFate(place, BackupFate.DISPOSABLE, NoData.SPECIAL)
         return _join_to(place, self._add_origin(origin, place.path, state))
 
     def _add_origin(self, origin: DataOrigin, path: str, state: DirectoryState) -> AppDirectory:
@@ -263,7 +289,9 @@ class DataFates:
 
 
 def _join_to(place: Place, name: AppDirectory) -> PlaceFate:
-    return PlaceFate(place, Fate.SAVED, "" if name.host == place.host else f"shared: once, from {name.host}", name)
+    return PlaceFate(
+        place, BackupFate.SAVED, "" if name.host == place.host else f"shared: once, from {name.host}", name
+    )
 
 
 def _rank_place(place: Place) -> tuple[str, bool, str, str]:
@@ -272,4 +300,4 @@ def _rank_place(place: Place) -> tuple[str, bool, str, str]:
 
 
 def _is_left_out_by_name(item: PlaceFate) -> bool:
-    return item.fate is Fate.EXCLUDED or item.place.rule is NoData.DECLARED
+    return item.fate is BackupFate.EXCLUDED or item.place.rule is NoData.DECLARED

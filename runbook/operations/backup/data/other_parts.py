@@ -31,6 +31,8 @@ class OtherParts:
     def find_part(self, place: Place) -> str:
         """Return the name of the part that saves a place; empty if there is none."""
         site, volume = self.hosts.site, place.volume
+        if self._is_abandoned(place):
+            return ""
         part, inside = self._locate_service_data(place)
         if part and (volume.mounted_at.rstrip("/") == inside or (place.files and not self._strip(place).files)):
             return part
@@ -43,12 +45,24 @@ class OtherParts:
 
     def reduce(self, place: Place) -> Place:
         """Return a place with a rule if it is the state of a daemon; a layer, without the files of another part."""
+        if place.rule is NoData.CLUSTER and place.owner == mysql_app(self.hosts.site) and self._is_abandoned(place):
+            return replace(place, rule=NoData.LEFT_BEHIND)
         if not place.is_data:
             return place
         if self._is_daemon_state(place):
             return replace(place, rule=NoData.CLUSTER)
         rest = self._strip(place)
         return rest if rest.files else place
+
+    def _is_abandoned(self, place: Place) -> bool:
+        """Return whether only an ended task has a place, as on the host from which MySQL has moved."""
+        if not place.has_ended or place.volume.storage is Storage.HOST:
+            return False
+        return (place.host, place.path) not in self._in_use
+
+    @cached_property
+    def _in_use(self) -> set[tuple[str, str]]:
+        return {(place.host, place.path) for place in self.survey.places if place.path and not place.has_ended}
 
     def _strip(self, place: Place) -> Place:
         part, inside = self._locate_service_data(place) if place.files else ("", "")

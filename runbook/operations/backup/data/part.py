@@ -45,6 +45,7 @@ from runbook.operations.backup.data.volumes import (
 )
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.selection import BackupSelection
+from runbook.places.files import name_databases
 from runbook.places.host_paths import HostPaths, mysql_app
 from runbook.places.place import FRAMEWORK
 from runbook.places.survey import is_persistent_volume
@@ -54,8 +55,9 @@ from runbook.services.marathon.definitions import STATE, App, without_fields
 from runbook.services.marathon.questions import app_if_deployed
 from runbook.steps.container_host import named_container
 from runbook.steps.labels import ContainerDirectory
-from runbook.store import Backup, BackupWriter
+from runbook.store import Backup, BackupManifest, BackupWriter
 from runbook.store.directory import StoreDirectory
+from runbook.store.proofs import list_provable
 
 RESTORE_DATA = "restore-data"
 """The gate before the data directory of an app is moved aside, and replaced by that of a backup."""
@@ -141,6 +143,10 @@ class DataPart(RestorablePart):
         self.saver = DataSaver(self.hosts, fates, store)
         return self.saver
 
+    @classmethod
+    def can_prove(cls, manifest: BackupManifest) -> bool:
+        return cls.name in list_provable(manifest)
+
     def prove(self, backup: Backup) -> CheckOutcome:
         return prove_sqlite(backup)
 
@@ -151,8 +157,9 @@ class DataPart(RestorablePart):
         """Compare the selected directories with the backup. Plan to replace those that differ, behind a gate, and to
         unmark those that an interrupted restore has already switched. Changes nothing.
         """
-        differences, replaced, switched, rows = self._compare_layers(backup), [], [], []
-        notes = self._list_gaps(backup)
+        replaced, switched, rows = [], [], []
+        differences, notes = self._compare_layers(backup)
+        notes += self._list_gaps(backup)
         targets = self._resolve_targets(backup)
         for target in targets:
             directory = target.directory
@@ -271,15 +278,25 @@ class DataPart(RestorablePart):
         names = {entry.name for entry in host.value(LinkEntries(directory.path)) or ()}
         return target.state.kind != "file" and names <= {WORK, "lost+found"}
 
-    def _compare_layers(self, backup: Backup) -> list[Difference]:
-        """Return a row for each saved layer whose files no container has. No restore writes into a container."""
-        differences = []
+    def _compare_layers(self, backup: Backup) -> tuple[list[Difference], list[str]]:
+        """Return rows and notes for the saved layers whose files no container has. No restore writes into one.
+
+        A layer may have only what its container writes at each start. So it fails the restore only if it has a
+        database, or its owner is selected by name.
+        """
+        differences: list[Difference] = []
+        notes: list[str] = []
         for name, owners in self._select_saved(backup).items():
-            if DataOrigin.of(backup, name.entry).is_layer and not compare_layer(self.hosts, backup, name, min(owners)):
-                obstacle = _advise_copying("they belong in a container, where no restore writes", owners)
+            origin = DataOrigin.of(backup, name.entry)
+            if not origin.is_layer or compare_layer(self.hosts, backup, name, min(owners)):
+                continue
+            obstacle = _advise_copying("its files belong in a container, where no restore writes", owners)
+            if origin.has_database or self.selection.data:
                 summary = "the container's own files differ"
                 differences.append(Difference(name.host, name.item, summary, overwrites=False, obstacle=obstacle))
-        return differences
+            else:
+                notes.append(Note.warning(f"{name.item} is not restored: {obstacle}"))
+        return differences, notes
 
     def _select_stand_ins(self, backup: Backup, targets: Sequence[DataTarget]) -> list[StandIn]:
         volumes = {(target.directory.host, target.volume) for target in targets if not target.obstacle}
@@ -467,8 +484,9 @@ class DataPart(RestorablePart):
         changed = summary.get("changed", {})
         notes += [
             Note.warning(
-                f"{item}: the database in {first(changed[item], 3)} changed while it was saved, and may be corrupt: "
-                "before its owner starts, replace it by its dump, or check it"
+                f"{item}: the database in {first(name_databases(changed[item]), 3)} changed while it was saved, and "
+                "may be corrupt: before its owner starts, check it, or replace it by its dump. With a dump of SQLite, "
+                "also delete the files that end in -wal, -shm or -journal, which would corrupt it"
             )
             for item in (directory.item for directory in saved if directory.item in changed)
         ]

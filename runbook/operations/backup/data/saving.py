@@ -2,9 +2,9 @@
 
 import shutil
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Any
 
 import msgspec
@@ -23,9 +23,10 @@ from runbook.operations.backup.data import settling
 from runbook.operations.backup.data.copying import PlaceCopy
 from runbook.operations.backup.data.directory import INNER_MOUNT_HINT, AppDirectory
 from runbook.operations.backup.data.fate_table import describe_left_behind
-from runbook.operations.backup.data.fates import DataFates, Fate
+from runbook.operations.backup.data.fates import BackupFate, DataFates
 from runbook.operations.backup.data.volumes import DataOrigin
 from runbook.operations.backup.exclusions import advise_excluding, describe_excluded
+from runbook.places.files import name_databases
 from runbook.places.place import Place
 from runbook.store import BackupWriter, Entry, PartHealth
 from runbook.store.directory import StoreDirectory
@@ -51,6 +52,11 @@ class DataSaver:
             origins = (origin for origin in fates.origins.values() if origin.host == host)
             reading.load(_ask_usage(origin) for origin in origins if not (origin.is_layer or origin.is_file))
         self.usage = {name: self._measure(name) for name in sorted(fates.origins)}
+        for parameter, owners in (("before_copy", hosts.site.backups.before_copy), ("pause", hosts.site.backups.pause)):
+            if absent := fates.list_absent(owners):
+                emit_note(
+                    Note.warning(f"backups.{parameter} names {first(absent, 5)}, which the cluster does not have")
+                )
 
     def preview(self) -> str:
         """Describe the data, and the room that it needs. Raises BackupError if the backup would be partial."""
@@ -74,7 +80,7 @@ class DataSaver:
         for name, copy in self._copies.items():
             owners = self._list_owners(name)
             if reason := next((failures[owner] for owner in owners if owner in failures), ""):
-                self.fates.change_fate(name, Fate.NOT_SAVED, reason)
+                self.fates.change_fate(name, BackupFate.NOT_SAVED, reason)
             elif copy.changed:
                 self._judge_changed(name, owners, dumped)
         return self._summarize(writer)
@@ -109,7 +115,7 @@ class DataSaver:
                     self._save_alone(writer, name)
         except ARCHIVE_ERRORS as error:
             for name in names:
-                self.fates.change_fate(name, Fate.NOT_SAVED, error.message)
+                self.fates.change_fate(name, BackupFate.NOT_SAVED, error.message)
 
     def _save_alone(self, writer: BackupWriter, name: AppDirectory) -> None:
         """Add a copy to `writer`, or change the fate of its places."""
@@ -117,17 +123,18 @@ class DataSaver:
             self._require_room(name)
             self._copies[name] = self._save_copy(writer, name)
         except StoreFull as error:
-            self.fates.change_fate(name, Fate.NOT_SAVED, f"{error.message}; {self._advise_making_room(name)}")
+            self.fates.change_fate(name, BackupFate.NOT_SAVED, f"{error.message}; {self._advise_making_room(name)}")
         except ARCHIVE_ERRORS as error:
             if self._is_gone(name):
                 writer.entries.pop(name.entry, None)
-                self.fates.change_fate(name, Fate.VANISHED, "it was removed during the backup")
+                self.fates.change_fate(name, BackupFate.VANISHED, "it was removed during the backup")
             else:
-                self.fates.change_fate(name, Fate.NOT_SAVED, error.message)
+                self.fates.change_fate(name, BackupFate.NOT_SAVED, error.message)
 
     def _save_copy(self, writer: BackupWriter, name: AppDirectory) -> PlaceCopy:
         origin = self.fates.origins[name]
-        copy = PlaceCopy(self._hosts, origin, self._places[name][0])
+        place = self.fates.survey_again(self._places[name][0]) if origin.is_layer else self._places[name][0]
+        copy = PlaceCopy(self._hosts, origin, place, set(self._locate_dumps(name)))
         writer.add_archive(
             name.entry,
             copy.read(),
@@ -142,6 +149,23 @@ class DataSaver:
         )
         copy.find_changes()
         return copy
+
+    def _locate_dumps(self, name: AppDirectory) -> Iterator[str]:
+        """Yield the paths in a copy's archive at which the commands of its owners write their dumps."""
+        for place in self._places[name]:
+            entry, inside = self._hosts.site.backups.before_copy.get(place.owner), place.volume.mounted_at
+            if entry and inside and PurePosixPath(entry.dump).is_relative_to(inside):
+                is_file = self.fates.origins[name].is_file
+                yield place.path if is_file else str(PurePosixPath(entry.dump).relative_to(inside))
+
+    def _has_dump(self, name: AppDirectory, since: float) -> bool:
+        """Return whether a container of a copy has written a dump since this time, which is in any copy."""
+
+        def list_containers(copy: AppDirectory) -> set[str]:
+            return {place.container.id for place in self._places[copy] if place.container}
+
+        fresh = (other for other, copy in self._copies.items() if copy.dumped >= since - _CLOCKS)
+        return any(list_containers(name) & list_containers(other) for other in fresh)
 
     def _is_gone(self, name: AppDirectory) -> bool:
         """Return whether a place is known to have ended with its task, or to be removed."""
@@ -158,20 +182,17 @@ class DataSaver:
     def _judge_changed(self, name: AppDirectory, owners: Sequence[str], dumped: Mapping[str, float]) -> None:
         """Let a copy with a changed database count as not saved, unless an owner's command has left a dump."""
         backups, owner = self._hosts.site.backups, next((owner for owner in owners if owner in dumped), owners[0])
-        fault = f"the database in {first(self._copies[name].changed, 3)} changed while it was copied"
+        fault = f"the database in {first(name_databases(self._copies[name].changed), 3)} changed while it was copied"
         if owner in dumped:
-            own = (copy for other, copy in self._copies.items() if owner in self._list_owners(other))
-            if any(copy.has_file_since(dumped[owner] - _CLOCKS) for copy in own):
+            if self._has_dump(name, dumped[owner]):
                 emit_note(Note.detail(f"{name}: {fault}; the dump of {owner} stands for it"))
                 return
-            advice = f"the command of {owner} in backups.before_copy must write its dump into a saved directory"
+            advice = f"the command of {owner} has not written {backups.before_copy[owner].dump} in a saved directory"
         elif owner in backups.pause:
-            advice = (
-                f"something wrote to it despite the pause of {owner}, or the copy took over {backups.pause[owner]} s"
-            )
+            advice = f"raise the {backups.pause[owner]} s of {owner} in backups.pause, or stop what else writes to it"
         else:
             advice = f"give {owner} a command that dumps it in backups.before_copy, or a time in backups.pause"
-        self.fates.change_fate(name, Fate.NOT_SAVED, f"{fault}, so its copy may be corrupt; {advice}")
+        self.fates.change_fate(name, BackupFate.NOT_SAVED, f"{fault}, so its copy may be corrupt; {advice}")
 
     def _summarize(self, writer: BackupWriter) -> dict[str, Any]:
         fates, previous = self.fates, writer.previous("data") or PartHealth()
@@ -209,7 +230,7 @@ class DataSaver:
 
     def _describe(self) -> str:
         fates, lacks = self.fates, self.fates.lacks
-        saved = {item.copy for item in fates.fates if item.fate is Fate.SAVED}
+        saved = {item.copy for item in fates.fates if item.fate is BackupFate.SAVED}
         usage = {name: amount for name, amount in self.usage.items() if name in saved}
         largest = [f"{name} ({size(usage[name])})" for name in sorted(usage, key=usage.__getitem__, reverse=True)]
         text = f"{size(sum(usage.values()))} in {first(largest, 5)}" if usage else "no directory"

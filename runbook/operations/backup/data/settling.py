@@ -7,7 +7,9 @@ from contextlib import ExitStack, contextmanager
 
 from runbook.engine.changing import begin_change
 from runbook.engine.hosts import Hosts
-from runbook.errors import BackupError
+from runbook.engine.modes import Status
+from runbook.engine.results import StepResult
+from runbook.errors import BackupError, StepFailed
 from runbook.events import emit_note
 from runbook.hosts.facts.system import Clock
 from runbook.hosts.ssh.shell import quote
@@ -48,14 +50,13 @@ def run_command(hosts: Hosts, owner: str, places: Sequence[Place]) -> float:
 
     Return when the first began, by the clock of its host. Raises BackupError, and the errors of `write_stream`.
     """
-    command = f"{{\n{hosts.site.backups.before_copy[owner]}\n}} </dev/null\n".encode()
+    command = f"{{\n{hosts.site.backups.before_copy[owner].command}\n}} </dev/null\n".encode()
     label, began = f"the command of {owner} before its copy", []
     for host, containers in _find_running(owner, places, "backups.before_copy").items():
         began.append(hosts.reading(host).need(Clock()).now)
-        begin_change(host, label)
-        for container in containers:
-            script = command_script(container)
-            write_stream(hosts.session(host), script, [command], label, silence=COMMAND_SILENCE, exclusive=False)
+        with _recorded(host, label, "ran"):
+            for script in map(command_script, containers):
+                write_stream(hosts.session(host), script, [command], label, silence=COMMAND_SILENCE, exclusive=False)
     return min(began)
 
 
@@ -69,7 +70,7 @@ def paused(hosts: Hosts, owner: str, places: Sequence[Place]) -> Iterator[None]:
     began = time.monotonic()
     with ExitStack() as stack:
         for host, containers in running.items():
-            begin_change(host, f"pause {owner}")
+            stack.enter_context(_recorded(host, f"pause {owner}", "paused, and running again"))
             stack.enter_context(serving(hosts.session(host), pause_script(containers, seconds), f"pause {owner}"))
         yield
     emit_note(f"paused {owner} on {', '.join(running)} for {min(time.monotonic() - began, seconds):.1f} s")
@@ -79,6 +80,19 @@ def is_active(place: Place) -> bool:
     """Return whether a place has a container that runs, and that nobody has paused."""
     container = place.container
     return container is not None and container.is_running and not container.inspected["State"].get("Paused")
+
+
+@contextmanager
+def _recorded(host: str, label: str, summary: str) -> Iterator[None]:
+    """Record the block as a change, with its result. After a lost connection, that stays unknown."""
+    began = time.monotonic()
+    begin_change(host, label)
+    try:
+        yield
+    except StepFailed as error:
+        StepResult(host, label, Status.FAILED, error.message, seconds=time.monotonic() - began).record()
+        raise
+    StepResult(host, label, Status.CHANGED, summary, seconds=time.monotonic() - began).record()
 
 
 def _find_running(owner: str, places: Sequence[Place], parameter: str) -> Mapping[str, Sequence[str]]:

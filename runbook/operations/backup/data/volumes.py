@@ -17,6 +17,7 @@ from runbook.hosts.facts.docker import DockerInfo
 from runbook.hosts.facts.host import HostFacts
 from runbook.hosts.ssh.shell import quote
 from runbook.operations.backup.data.directory import AppDirectory
+from runbook.places.files import is_database
 from runbook.places.place import Place
 from runbook.places.survey import flatten_name
 from runbook.places.volumes import VOLUME_NAME, Storage, data_volumes
@@ -37,6 +38,7 @@ class DataOrigin(msgspec.Struct, frozen=True, omit_defaults=True):
     inside: the path of an anonymous volume in its container. is_file: it is a single file.
     is_layer: it has a container's own files, under the path `/@APP/@layer`; `inside` is then `/`.
     container: for such a volume or layer of no app, the name of its container.
+    has_database: such a layer has a file of one. Any other may have only what its container writes at each start.
     """
 
     host: str
@@ -48,6 +50,7 @@ class DataOrigin(msgspec.Struct, frozen=True, omit_defaults=True):
     is_file: bool = False
     is_layer: bool = False
     container: str = ""
+    has_database: bool = False
 
     @classmethod
     def for_place(cls, place: Place) -> DataOrigin:
@@ -59,7 +62,7 @@ class DataOrigin(msgspec.Struct, frozen=True, omit_defaults=True):
         path = f"/@{flatten_name(place.owner)}{_LAYER if is_layer else volume.mounted_at}"
         container = place.container.name if place.container and not place.owner.startswith("/") else ""
         origin = cls(place.host, path, place.path, place.docker_name, volume.driver, volume.mounted_at)
-        return origin.changed(is_layer=is_layer, container=container)
+        return origin.changed(is_layer=is_layer, container=container, has_database=any(map(is_database, place.files)))
 
     def changed(self, **fields: object) -> DataOrigin:
         return msgspec.structs.replace(self, **fields)

@@ -5,10 +5,11 @@ Such a tree may change all the time, as Kafka's offsets do. So it is read once, 
 
 import re
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from itertools import accumulate
 from typing import Any
 
 from kazoo.client import KazooClient
@@ -40,9 +41,9 @@ from runbook.store import Backup, BackupWriter
 
 KIND = "znode "
 """Precedes the path of a tree in the name of its item."""
-LARGEST_COUNTER = 5_000_000
-"""Up to which number a restore advances a parent's counter. Each step takes two writes."""
-_SEQUENTIAL = re.compile(r"0\d{9}$")  # ten digits without a leading zero are a Unix time
+MOST_STEPS = 1_000_000
+"""By how much a restore advances the counters of one tree in all. A step is two writes, which every member logs."""
+_SEQUENTIAL = re.compile(r"(?<!\d{3})0\d{9}$")  # a Unix time has no leading zero, or has milliseconds
 _PREFIX, _SUFFIX = "znodes/others", ".jsonl"
 
 
@@ -190,12 +191,19 @@ class OtherTrees:
     def restore(self, backup: Backup, root: str) -> None:
         """Replace a tree by the saved one. Until that is complete, its root has the child `UNFINISHED`."""
         counters = _find_counters(parsed(backup.chunks(name_entry(root))))
+        feasible = _select_feasible(counters)
         with session_of(self.site) as zookeeper:
-            feasible = {parent: number for parent, number in counters.items() if number <= LARGEST_COUNTER}
             ZnodeTree(zookeeper, root).overwrite(parsed(backup.chunks(name_entry(root))), UNFINISHED, feasible)
         if others := sorted(root + parent for parent in counters.keys() - feasible.keys()):
-            text = f"the counters of {first(others, 3)} are above {LARGEST_COUNTER:,}, and start again at 0"
+            text = f"the counters of {first(others, 3)} need over {MOST_STEPS:,} steps, and start again at 0"
             emit_note(Note.warning(f"{text}: new sequential znodes there sort before the restored ones"))
+
+
+def _select_feasible(counters: Mapping[str, int]) -> dict[str, int]:
+    """Return the lowest counters, as far as their sum stays within `MOST_STEPS`."""
+    parents = sorted(counters, key=counters.__getitem__)
+    sums = accumulate(counters[parent] for parent in parents)
+    return {parent: counters[parent] for parent, total in zip(parents, sums, strict=True) if total <= MOST_STEPS}
 
 
 def _find_counters(znodes: Iterable[SavedZnode]) -> dict[str, int]:

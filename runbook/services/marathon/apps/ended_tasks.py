@@ -6,7 +6,7 @@ Such a step lists them in its change. The engine passes each of these changes th
 from collections.abc import Iterator, Mapping, Sequence
 
 from runbook.engine.change import Change
-from runbook.engine.gates.tasks import AffectedTask, without_listings
+from runbook.engine.gates.tasks import AffectedTask, select_quoted, without_listings
 from runbook.errors import RunbookError
 from runbook.hosts.facts import FactUnknown, HostFacts
 from runbook.hosts.facts.docker import UNIT
@@ -25,7 +25,7 @@ _UNKNOWN = "it is unknown what data the containers lose"
 
 def guard_data(site: Site, host: HostFacts, change: Change) -> Change:
     """Return `change`, with the gate `move-app-data` if it loses data, or a successor may start without its data."""
-    listings = [item for item in change.listings if not item.is_repeated and item.passage in change.consequence]
+    listings = [item for item in select_quoted(change.consequence, change.listings) if not item.is_repeated]
     ended = without_listings(change.consequence, listings)[1]
     losses = set(_describe_losses(site, host, ended)) if ended else set()
     if any(item.is_partial for item in listings) and "mesos_slave" in site.host(host.name).roles:

@@ -54,7 +54,7 @@ from runbook.store import Backup, BackupWriter, Identities, Recipients, Store
 from runbook.store.attempts import RestoreAttempt, unfinished_restores
 from runbook.store.blobs import writing
 from runbook.store.ledger import LossLedger
-from runbook.store.proofs import PROVABLE, proofs_of, refuted
+from runbook.store.proofs import list_provable, proofs_of, refuted
 from runbook.store.readers import is_in_use
 from tests.support.doubles.marathon import parameters
 from tests.support.samples.backups import way_back
@@ -1276,4 +1276,5 @@ def test_a_backup_of_format_1_is_read(tmp_path: Path) -> None:
 
 
 def test_the_store_knows_which_parts_can_be_proved() -> None:
-    assert {kind.name for kind in PARTS if kind.prove is not Part.prove} == PROVABLE
+    manifest = SimpleNamespace(parts={kind.name: {"sqlite": 1} for kind in PARTS})
+    assert {kind.name for kind in PARTS if kind.prove is not Part.prove} == list_provable(manifest)

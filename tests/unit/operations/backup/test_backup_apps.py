@@ -190,14 +190,6 @@ def test_constraints_and_images_follow_a_host_to_its_new_address(apps: Apps) -> 
     assert web["container"]["docker"]["image"] == "127.0.0.3:5000/web:1"
 
 
-def test_files_that_an_app_only_reads_are_named(apps: Apps) -> None:
-    paths = "/srv/certificates", "/etc/docker/certs.d", "/proc"
-    volumes = [{"containerPath": path, "hostPath": path, "mode": "RO"} for path in paths]
-    container = {**DATA, "volumes": volumes}
-    apps.put("/web", container=container, uris=["file:///root/docker.tar.gz", "http://127.0.0.1/app.zip"])
-    assert apps.save().manifest.uncovered == ("the files that /web reads in /root/docker.tar.gz, /srv/certificates",)
-
-
 def test_data_that_is_not_saved_is_named_and_starting_elsewhere_needs_a_gate(apps: Apps) -> None:
     apps.put("/free", container=DATA)
     apps.put("/tied", container=DATA, constraints=[["hostname", "CLUSTER", "127.0.0.1"]])

@@ -233,6 +233,17 @@ def test_a_single_file_returns(part: DataPart, app: dict[str, Any], directory: P
     ]
 
 
+def test_files_that_an_app_only_reads_are_saved(
+    part: DataPart, app: dict[str, Any], directory: Path, tmp_path: Path
+) -> None:
+    (fetched := directory.with_name("docker.tar.gz")).write_text("login")
+    app["container"]["volumes"][0]["mode"] = "RO"
+    app["uris"] = [f"file://{fetched}", "http://example.org/app.jar"]
+    assert saved(part, tmp_path / "store").manifest.health("data").holds == {
+        f"data node1:{path}" for path in (directory, fetched)
+    }
+
+
 def test_sockets_devices_and_the_directories_of_the_host_are_no_data(
     part: DataPart, app: dict[str, Any], tmp_path: Path
 ) -> None:

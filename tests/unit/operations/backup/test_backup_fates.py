@@ -21,6 +21,7 @@ from runbook.operations.backup.data.fate_table import tabulate_fates
 from runbook.operations.backup.data.part import DataPart
 from runbook.operations.backup.selection import BackupSelection
 from runbook.services.marathon.client import Marathon
+from runbook.site.schema import DumpParameters
 from runbook.store import Recipients, Store
 from runbook.store.proofs import list_provable
 from tests.support.hosts.ssh_server import SshServer
@@ -182,9 +183,36 @@ def test_a_layer_is_saved_without_its_logs(part, docker, tree, store, visible):
     backup = saved(part, store)
     assert (backup.manifest.complete, part.compare(backup)) == (True, ())
     (layer / "opt/it's one/rows").write_text("later")
-    assert "--data container:tracker --into PATH" in part.plan(backup).differences[0].obstacle
+    assert (part.compare(backup), "--data container:tracker --into PATH" in part.plan(backup).notes[0]) == ((), True)
+    assert DataPart(part.hosts, BackupSelection(data=("container:tracker",))).compare(backup)[0].obstacle
     restored(DataBeside(part.hosts, BackupSelection(data=("container:tracker",)), str(tree / "copy")), backup)
     assert [path.read_text() for path in (tree / "copy").rglob("*") if path.is_file()] == ["saved"]
+
+
+def test_a_layer_is_listed_again_for_its_copy(part, docker, store):
+    (directory := docker.add("level") / "db").mkdir()
+    (directory / "000005.ldb").write_text("rows")
+    entry = DumpParameters(command=f"cd {quote(str(directory))}; mv 000005.ldb 000009.ldb", dump="/db")
+    backup = saved(with_backups(part, before_copy={"container:level": entry}), store)
+    assert (backup.manifest.complete, b"000009.ldb" in backup.read(backup.names("data/")[0])) == (True, True)
+
+
+@pytest.mark.parametrize(("name", "is_loss"), [("sess_1", False), ("app.db", True)])
+def test_an_emptied_layer_is_a_loss_only_with_a_database(part, docker, store, name, is_loss):
+    (file := docker.add("web") / name).write_text("rows")
+    saved(part, store)
+    file.unlink()
+    assert bool(saved(part, store).manifest.health("data").empty) is is_loss
+
+
+def test_a_database_with_a_collation_of_its_app_is_named_by_the_proof(part, docker, notes, store):
+    (docker.server.home / "bin/tar").unlink()
+    with closing(sqlite3.connect(notes.with_name("own"))) as database:
+        database.create_collation("own", lambda *_: 0)
+        database.executescript("CREATE TABLE t (a COLLATE own PRIMARY KEY); INSERT INTO t VALUES ('a')")
+    assert (
+        "1 database of SQLite passed the integrity check; only its app can check" in part.prove(saved(part, store)).text
+    )
 
 
 def test_a_silent_docker_sends_last_to_the_earlier_backup(part, docker, tree, store):
@@ -221,7 +249,6 @@ def notes(docker, tree):
     docker.add("notes", bind(file.parent))
     write = f"[ -e {quote(str(docker.home))}/paused ] || touch -d '1 hour ago' {quote(str(file))}"
     docker.server.program("tar", f'{TAR} "$@"; {write}')
-    os.utime(file.with_name("rows"), (0, 0))
     return file
 
 
@@ -252,21 +279,29 @@ def test_a_pause_ends_with_its_time(part, docker, notes, store):
     wait = f"while [ -e {quote(str(docker.home))}/paused ]; do sleep 0.1; done"
     docker.server.program("tar", f"""{TAR} "$@"; {wait}; touch -d '1 hour ago' {quote(str(notes))}""")
     manifest = saved(with_backups(part, pause={"container:notes": 1}), store).manifest
-    assert "the copy took over 1 s" in manifest.shortcomings["data"]
+    assert "raise the 1 s of container:notes in backups.pause" in manifest.shortcomings["data"]
 
 
 @pytest.mark.parametrize(
     ("command", "reason"),
     [
         ("cp notebook dump", None),
-        ("true", "must write its dump"),
+        ("true", "has not written /data/dump"),
         ("echo no room >&2; false; cp notebook dump", "no room"),
     ],
 )
-def test_a_command_must_leave_a_dump(part, notes, store, command, reason):
-    part = with_backups(part, before_copy={"container:notes": f"cd {quote(str(notes.parent))}; {command}"})
+def test_a_command_must_leave_a_dump(part, notes, store, emitted, command, reason):
+    entry = DumpParameters(command=f"cd {quote(str(notes.parent))}; {command}", dump="/data/dump")
+    part = with_backups(part, before_copy={"container:notes": entry})
     manifest = saved(part, store).manifest
     assert manifest.complete if reason is None else reason in manifest.shortcomings["data"]
+    results = [event["status"] for event in emitted if "summary" in event]
+    assert results == ["failed" if "false" in command else "changed"]
+
+
+def test_a_misspelt_owner_is_named(part, notes, store, emitted):
+    saved(with_backups(part, pause={"container:notse": 60, "container:notes": 60}), store)
+    assert "backups.pause names container:notse, which the cluster does not have" in str(emitted)
 
 
 @pytest.mark.parametrize("is_intact", [True, False])
