@@ -75,6 +75,7 @@ programs:
       diff: {}
       volume: {long: "name="}  # api/client/volume.go, `volume create`
       exec: {short: "+itdu:", long: "detach-keys= interactive tty detach user= privileged"}
+      export: {}
       images: {short: "qaf:", long: "quiet all no-trunc digests format= filter="}
       info: {short: "f:"}  # from 1.13; 1.11 complains, and a rule sees that it is foreseen
       inspect: {short: "f:s", long: "format= type= size"}
@@ -134,7 +135,7 @@ programs:
   dmesg: {short: "CcDdEeFf:HhkLl:n:PrSs:TtuVwx", long: "", source: "util-linux v2.23, sys-utils/dmesg.c"}
   gzip: {short: "cdfhlLnNqrS:tvV123456789", long: "", source: "gzip 1.5, gzip(1) (no -k: 1.6)"}
   getent: {short: "s:i", long: "", source: "glibc 2.17, getent(1)"}
-  tar: {short: "cxzphOPf:C:T:", long: "checkpoint? checkpoint-action= strip-components= no-same-owner numeric-owner hard-dereference no-recursion exclude= format= pax-option= sparse sparse-version= xattrs xattrs-include= null transform=", source: "tar 1.26, tar(1); Red Hat's tar.spec (tar-1.26-xattrs.patch)"}
+  tar: {short: "cxzphOPf:C:T:", long: "checkpoint? checkpoint-action= strip-components= no-same-owner numeric-owner hard-dereference ignore-failed-read no-recursion exclude= format= pax-option= sparse sparse-version= xattrs xattrs-include= null transform=", source: "tar 1.26, tar(1); Red Hat's tar.spec (tar-1.26-xattrs.patch)"}
   setfacl: {short: "b", long: "", source: "acl 2.2.51, setfacl(1)"}
   getconf: {short: "", long: "", source: "glibc 2.17, getconf(1)"}
   getent: {short: "", long: "", source: "glibc 2.17, getent(1)"}

@@ -193,7 +193,9 @@ class DockerVolumes(DockerFact[Mapping[str, str]]):
         """Return the volumes in the table; no answer if the client failed or printed no heading."""
         if fetched.status:
             return {}
-        _, *rows = fetched.out.splitlines()
+        heading, *rows = fetched.out.splitlines() or [""]
+        if not heading.isupper():
+            return {}
         volumes = {name: "" if driver == "local" else driver for driver, name in map(str.split, rows)}
         return dict.fromkeys(asked, Found(volumes))
 

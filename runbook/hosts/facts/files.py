@@ -117,10 +117,11 @@ class HasFiles(_PathFact[bool]):
     script = """\
 for path; do
   if [ ! -e "$path" ]; then echo no
-  elif first=$(find -H "$path" ! -type d -printf yes -quit) || [ -n "$first" ]; then echo "${first:-no}"
-  else echo unknown
+  else
+    found=$(find -H "$path" -type d -printf d -o -printf yes -quit) || found="$found?"
+    case $found in (*yes*) echo yes;; (d|d*d) echo no;; (*) echo unknown;; esac
   fi
-done"""
+done"""  # each directory prints a letter: a silent find must not mean that there is no data
     hangs_by_subject = True  # at the mount of a dead NFS server
 
     @classmethod

@@ -11,11 +11,12 @@ from runbook.engine.applying import fetching
 from runbook.engine.modes import Mode, Status
 from runbook.errors import ApplyFailed
 from runbook.hosts.facts import Fact, FactUnknown, Found, Unknown
-from runbook.hosts.facts.container_files import ContainerFile, EditedPaths, RegistryFiles
+from runbook.hosts.facts.container_files import ContainerFile, EditedPaths, LayerChanges, RegistryFiles
 from runbook.hosts.facts.containers import (
     AllContainers,
     ContainerLog,
     ContainerMatches,
+    DockerVolumes,
     InspectedContainer,
     RunningContainers,
 )
@@ -30,7 +31,9 @@ from runbook.hosts.facts.files import (
     FileEnds,
     FileText,
     FileTree,
+    HasFiles,
     IsShellScript,
+    LinkEntries,
     LinkStatus,
     PathStatus,
     RealPath,
@@ -92,6 +95,7 @@ PROGRAMS = {
     Disk("/etc"): ("df",),
     DiskUsage("/etc/default"): ("du",),
     DockerInfo(): ("docker",),
+    DockerVolumes(): ("docker",),
     EditedPaths("abc", ("/a",)): ("docker",),
     Enablement("docker"): ("systemctl",),
     Environments(): ("grep", "base64"),
@@ -103,6 +107,7 @@ PROGRAMS = {
     FileTree("/etc/default"): FIND,
     FilesContaining("/etc/default", ("/etc/passwd",)): ("grep",),
     FilterRules(): ("iptables",),
+    HasFiles("/etc/default"): ("find",),
     HttpReply("127.0.0.1", 1): ("bash",),
     NatRules(): ("iptables",),
     InspectedContainer("abc"): ("docker",),
@@ -112,6 +117,8 @@ PROGRAMS = {
     IsShellScript("/etc/profile"): ("sh",),
     JournalLines(("-u", "docker")): ("journalctl", "tail"),
     JournalMatches(("-u", "docker"), pattern="x"): ("journalctl", "grep", "tail"),
+    LayerChanges("abc"): ("docker",),
+    LinkEntries("/etc/default"): FIND,
     LinkStatus("/etc/passwd"): FIND,
     ListedImages(): ("docker",),
     ListeningSockets(): ("ss",),
@@ -159,6 +166,7 @@ ANSWERS = {
     (EditedPaths, "docker"): ("is silent", "babbles"),  # only lines about its paths count
     (JournalLines, "journalctl"): ("is silent", "babbles"),
     (JournalMatches, "journalctl"): ("is silent", "babbles"),
+    (LayerChanges, "docker"): ("is silent",),  # a container may have changed nothing
     (LoadableModule, "modprobe"): ("fails", "is silent", "babbles"),  # its status is its whole answer
     (WrongLabel, "restorecon"): ("is silent", "babbles"),  # it names only wrong labels
 }

@@ -1001,11 +1001,12 @@ def test_data_in_the_directories_of_docker_and_mesos_returns(
 ) -> None:
     docker, work, mesos = fake_docker(server).parent, tmp_path / "mesos", part.site.mesos
     slave = mesos.slave.model_copy(update={"work_dir": str(work)})
-    part = with_parameters(part, mesos=mesos.model_copy(update={"slave": slave}))
+    slaves = [host.model_copy(update={"roles": (*host.roles, "mesos_slave")}) for host in part.site.hosts]
+    part = with_parameters(part, mesos=mesos.model_copy(update={"slave": slave}), hosts=tuple(slaves))
     data = [docker / "volumes/pg/_data", docker / "appdata", work / "wiki"]
     mount(app, *data, docker, docker / "containers", work, work / "meta")
     backup = saved(part, tmp_path / "store")
-    assert backup.manifest.complete
+    assert backup.manifest.shortcomings == {}
     assert backup.manifest.health("data").holds == {f"data node1:{path}" for path in data}
     for path in data:
         shutil.rmtree(path)
