@@ -136,6 +136,7 @@ marathon:
   allowed_flags: [] # as for the master, for instance [event_subscriber, JAVA_OPTS]
   allowed_drop_ins: [] # as for the master
   disposable_volumes: [] # VOLUMEs of images that are no data at a gate, for instance [/web:/var/cache/nginx]
+  watch_seconds: 20 # for how long a change of apps watches its new tasks; it fails if one of them dies
 
 # (5.1)
 docker:

@@ -78,6 +78,7 @@ def tutorial(reader: Reader) -> None:
     reader.follow("runbook verify", status=3, instead={"runbook lab shell": ":"})
     reader.follow("runbook plan")
     reader.follow("--plan last")
+    reader.on("node1", "rm -f /var/lib/runbook/loaded/docker")
     reader.on("node1", "touch /usr/lib/systemd/system/docker.service; systemctl daemon-reload")
     reader.follow("--from 5.2", instead={"runbook lab shell": ":"}, answer="yes")
     reader.wait_for_status()
@@ -151,7 +152,7 @@ def closed_network(reader: Reader) -> None:
 def export_the_apps(reader: Reader) -> None:
     reader.run("rm -rf export")
     (reader.home / "web.json").write_text(reader.page.code('"id": "/web"'), encoding="utf-8")
-    reader.follow("# or: compose")
+    reader.follow("# or: compose", status=3)
     (reader.home / "export/decisions.yml").write_text(reader.page.code("run_on: any"), encoding="utf-8")
     reader.follow("# again")
 
@@ -267,6 +268,7 @@ def manage_the_registry(reader: Reader) -> None:
 
 @scene
 def resume_a_rollout(reader: Reader) -> None:
+    reader.on("node1", "rm -f /var/lib/runbook/loaded/docker")
     reader.on("node1", "touch /usr/lib/systemd/system/docker.service; systemctl daemon-reload")
     record = reader.run("runbook apply parameters/mine.yml --from 5.1 --to 5.2", status=1).split()[-1]
     reader.follow("--resume", instead={"outputs/RECORD": record})

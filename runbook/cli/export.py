@@ -72,7 +72,10 @@ def _run_export(
     details: bool,
     as_json: bool,
 ) -> None:
-    """Write the export to `to`, and print its report. With `strict`, exit with status 3 unless it is exact."""
+    """Write the export to `to`, and print its report.
+
+    Exit with status 3 while a decision is open or an app is blocked; with `strict`, unless the export is exact.
+    """
     gc.disable()  # the ledgers are a million small objects, none of which is garbage
     try:
         with telling_waits():
@@ -85,6 +88,8 @@ def _run_export(
         _print_report(report, target, to, details)
     if strict and not report.is_exact:
         echo("--strict: the export is not exact", err=True)
+        raise click.exceptions.Exit(3)
+    if any(item.status in ("needs a decision", "blocked") for item in report.items):
         raise click.exceptions.Exit(3)
 
 

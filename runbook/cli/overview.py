@@ -54,7 +54,7 @@ EXIT_STATUSES: Mapping[str, str] = {
     "1": "a chapter failed; something could not be examined or saved; a host is not ready; a record was modified, or "
     "cannot be resumed; the cluster is locked or cannot be locked",
     "2": "parameters or usage refused, or a named record, backup directory or bundle does not exist; nothing was done",
-    "3": "`verify` found drift, or the daily check has a finding",
+    "3": "`verify` found drift, the daily check has a finding, or an export awaits a decision",
     "4": "a chapter died: its kernel was killed or a cell timed out, or the rollout was stopped between two chapters",
     "129, 130, 143": "ended by SIGHUP, Ctrl-C or SIGTERM; the record is closed",
 }

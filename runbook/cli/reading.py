@@ -2,6 +2,8 @@
 
 import os
 import re
+import shlex
+import sys
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
 from itertools import accumulate, zip_longest
@@ -47,6 +49,7 @@ lazy from runbook.records.host_history import ChangeFilter, may_have_changes
 lazy from runbook.records.listing import FINDINGS, RecordRow
 lazy from runbook.records.pruning import Pruning
 lazy from runbook.records.terminal import Selection, data, heading, lines
+lazy from runbook.records.verification import is_modified
 
 COUNTS = ("changed", "failed", "checks", "drift")
 HEADINGS = ("record", "mode", "outcome", "ran", *COUNTS, "operator")
@@ -69,6 +72,21 @@ def _parse_outcome(text: str) -> str:
     if (outcome := re.sub("[-_]", " ", text.lower())) not in known:
         raise click.BadParameter(f"{text!r} is not an outcome; known: {', '.join(known)}")
     return outcome
+
+
+def _flag_modified(directories: Iterable[Path], *, reads_journals: bool = True) -> None:
+    """Let the command end by naming those of these records that were modified, and then with exit status 1."""
+    modified = [directory for directory in directories if is_modified(directory, reads_journal=reads_journals)]
+
+    def name_records() -> None:
+        for directory in modified:
+            advice = f"see `runbook record verify {shlex.quote(str(directory))}`"
+            echo(f"error: the record {directory.name} was modified, so what it says may be false; {advice}", err=True)
+        if sys.exception() is None:  # the command's own error must not be lost
+            raise click.exceptions.Exit(1)
+
+    if modified:
+        click.get_current_context().call_on_close(name_records)
 
 
 outputs_argument = click.argument(
@@ -117,6 +135,9 @@ def list_records(
     if changed or hosts:
         for row in (row for row in rows if row.problem):
             echo(f"warning: left out: {row.problem}", err=True)
+    # Any record may have been edited so that it no longer matches.
+    read = (outputs / row.record for row in rows if not row.problem)
+    _flag_modified(read, reads_journals=bool(changed or hosts or text))
     rows = [row for row in rows if listing.matches(row, **criteria)]
     if text is not None:
         rows = [row for row in rows if listing.contains(outputs / row.record, text)]
@@ -266,6 +287,7 @@ def show_record(
     RECORD is a directory, the name of a record in outputs, a unique prefix of that name, or "last".
     """
     history = records.history_of(record)
+    _flag_modified([record])
     changed |= scripts and not (failed or verbose or as_json)  # the steps that are ok have no script
     selection = Selection(hosts, changed, failed, scripts)
     if as_json:
@@ -294,6 +316,7 @@ def diff_records(first: Path, second: Path, as_json: bool) -> None:
     Times, durations and ids are ignored. FIRST and SECOND are records as in `runbook record show`.
     """
     differences = compare(records.history_of(first), records.history_of(second))
+    _flag_modified([first, second])
     if as_json:
         print_json(differences)
         return
@@ -322,6 +345,7 @@ def query_records(sql: str, outputs: Path, as_json: bool) -> None:
     """
 
     result = query.select(sql, records.all_of(outputs))
+    _flag_modified(records.all_of(outputs))
     if as_json:
         rows = [dict(zip(result.columns, row, strict=True)) for row in result.rows]
         print_json(rows)

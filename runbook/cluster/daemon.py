@@ -112,6 +112,7 @@ class Daemon(ABC):
             patience=self.patience,
             rollback_after=self.rollback_after,
             never_ran=self.never_ran,
+            checks_all=False,
         )
 
     def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:

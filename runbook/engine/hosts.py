@@ -283,17 +283,22 @@ class Hosts:
         """Run a read-only sh script on all hosts at once, and return its outputs by host name.
 
         If a host cannot be reached, or does not finish within `deadline` seconds, its Output holds the error; nothing
-        is raised. A call from a cell is recorded, and counts as a change unless it is `read_only` (see `run_own`).
+        is raised. A call from a cell or from `own/` is recorded, and counts as a change unless it is `read_only`
+        (see `run_own`).
         """
         if own_commands.is_called_by_operator(through=(Hosts.run.__code__, Hosts.run_checked.__code__)):
             return self.run_recorded(OWN_READING, script, deadline) if read_only else self.run_own(script, deadline)
+        return self._execute(script, deadline)
+
+    def _execute(self, script: str, deadline: float, *, exclusive: bool = False) -> dict[str, Output]:
+        """Run a script on all hosts at once, and return its outputs. `exclusive`: as in `SshSession.execute`."""
 
         def run_on(host: HostParameters) -> Output:
             """Run the script on one host, and return its output or error, with the times of sending and receiving."""
             session = self._fleet.sessions[host.name]
             sent, began = time.time(), time.monotonic()
             try:
-                transcript = session.execute([Piece("0", question(script))], began + deadline)
+                transcript = session.execute([Piece("0", question(script))], began + deadline, exclusive=exclusive)
             except RunbookError as error:
                 return Output(error=error, sent=sent, received=sent + time.monotonic() - began)
             received = sent + time.monotonic() - began  # the clock may have been set meanwhile
@@ -310,7 +315,10 @@ class Hosts:
         The caller calls `begin_change`.
         """
         sent = {host.name: recording.sending(host.name, label, question(script)) for host in self.members}
-        outputs = self.run(script, deadline)
+        # The command of a killed run may still be at work.
+        outputs = (
+            self._execute(script, deadline, exclusive=True) if label == OWN_COMMAND else self.run(script, deadline)
+        )
         for host, output in outputs.items():
             self.session(host).close_kept_shell()
             if output.error is None or may_have_run(output.error):
@@ -322,11 +330,16 @@ class Hosts:
     def run_own(self, script: str, deadline: float = 60.0) -> dict[str, Output]:
         """Run and record an operator's command, note it in the summary, and return its outputs.
 
+        Each host on which it fails, or that does not answer, gets a failed result, so the run cannot end well.
         An open chapter checks its lock first, and raises ChapterMisused unless it applies. Raises RecordError.
         """
         if self.members:
             own_commands.announce(script, [host.name for host in self.members])
-        return self.run_recorded(OWN_COMMAND, script, deadline)
+        outputs = self.run_recorded(OWN_COMMAND, script, deadline)
+        failures = {host: output.failure() for host, output in outputs.items() if not output.ok}
+        for result in own_commands.list_failures(script, failures):
+            result.record()
+        return outputs
 
     def ask[T](self, fact: Fact[T]) -> dict[str, FactAnswer[T]]:
         """Return a fact of all hosts, by host name. Raises nothing: on a host that does not answer, it is unknown."""
@@ -455,6 +468,7 @@ class Hosts:
         works: Callable[[HostParameters], CheckOutcome] | None = None,
         rollback_after: Callable[[], float] | None = None,
         never_ran: Callable[[], bool] | None = None,
+        checks_all: bool = True,
     ) -> ApplyResult:
         """Bring the hosts to the desired state one after the other, so that a quorum is never lost.
 
@@ -471,10 +485,12 @@ class Hosts:
         rollback_after: returns the seconds after which that happens, if `patience` would be too late.
         never_ran: returns whether the daemon is known to have never run on any host; a stopped one may have run.
             The hosts then start together, after the gates and preconditions of all, and `until` follows.
+        checks_all: whether an apply and a verify end with a check of `until` on all selected hosts, changed or not.
+            Turn it off only if a check of your own follows.
 
         If one of them does not hold, a gate is refused, or a host fails or cannot be reached, the remaining hosts are
         not changed. Approval is requested once for all hosts. At its turn, each host gets its `steps` and its plan
-        again, and a different consequence needs a new approval. In plan and verify mode this is the same as `apply`.
+        again, and a different consequence needs a new approval. In plan and verify mode nothing is changed.
         Raises ApplyFailed, GateRefused and CheckFailed with the results of all hosts.
         """
         hosts = order(self.members) if self.mode is Mode.APPLY else self.members
@@ -484,9 +500,15 @@ class Hosts:
         hosts = [host for host in hosts if host.name not in self.targets.read_only]
         runs, guards = managed._probe_and_plan(steps, name, deadline)
         turns = Turns(hosts, (until,), before, all_well, patience, (works or until,), rollback_after, never_ran)
-        if self.mode is not Mode.APPLY:
-            return managed._conclude_prediction(runs, turns.within(guards, runs), name)
-        return managed._apply_in_turns(steps, runs, turns.within(guards, runs), name, deadline)
+        if self.mode is Mode.APPLY:
+            result = managed._apply_in_turns(steps, runs, turns.within(guards, runs), name, deadline)
+        else:
+            result = managed._conclude_prediction(runs, turns.within(guards, runs), name)
+        selected = [host for host in hosts if self.targets.include(host.name)]
+        if checks_all and selected and self.mode is not Mode.PLAN:
+            claim = f"the hosts of {name} are healthy" if name else "the hosts are healthy"
+            check(claim, partial(turns.are_well, selected), mode=self.mode, deadline=patience)
+        return result
 
     def _probe_and_plan(
         self, steps: Steps, name: str, deadline: float, read_by: ReadBy | None = None

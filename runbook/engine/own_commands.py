@@ -10,24 +10,31 @@ lazy import pandas as pd
 
 from runbook._util.wording import first
 from runbook.engine.first_pass import require_fresh_facts
+from runbook.engine.modes import Status
 from runbook.errors import ParameterError, Problem
 from runbook.events import Note, emit
 from runbook.hosts.executions import script_text
 from runbook.secrets import mask
+lazy from runbook.engine.results import StepResult
 lazy from runbook.site import Site
 lazy from runbook.views.tables import Table
 
 NAMED = 100
 """Maximum number of characters of a command in a note or a caption."""
 NOT_RUN = "a command runs only in mode apply, on hosts that the run may change; if it only reads, pass read_only=True"
+_OWN = "runbook.own."
 
 
 def is_called_by_operator(through: Collection[CodeType]) -> bool:
-    """Return whether the caller was reached from a cell or a program, with no code of this package but `through`.
+    """Return whether the caller is code in `own/`, or was reached from a cell or a program with no code of this package
+    but `through`.
 
-    The package calls the sections of all chapters and their checks, so the readings of those do not count. A thread
+    The package calls the sections of its chapters and their checks, so the readings of those do not count. A thread
     that has no such code works for whatever the main thread runs.
     """
+    callers = (frame for frame, _ in traceback.walk_stack(sys._getframe(1)) if frame.f_code not in through)
+    if (caller := next(callers, None)) and caller.f_globals.get("__name__", "").startswith(_OWN):
+        return True
     if _has_package_code(sys._getframe(1), through):
         return False
     main = threading.main_thread()
@@ -43,7 +50,7 @@ def _has_package_code(innermost: FrameType, through: Collection[CodeType]) -> bo
         module = frame.f_globals.get("__name__", "")
         if module == "__main__" and frame.f_code.co_name == "<module>":  # below a cell, there is only the kernel
             break
-        if module.startswith("runbook.") and frame.f_code not in through:
+        if module.startswith("runbook.") and not module.startswith(_OWN) and frame.f_code not in through:
             return True
     return False
 
@@ -70,6 +77,12 @@ def foresee(script: str, hosts: list[str]) -> None:
     if hosts:
         text = f"the apply runs a command of the operator on {first(hosts, 20)}: {_abridge_script(script)}"
         emit(**Note.warning(text).event(), own_command=True)
+
+
+def list_failures(script: str, failures: Mapping[str, str]) -> list[StepResult]:
+    """Return a result for each host on which an operator's script has failed. `failures`: how it has, by host."""
+    label = f"command `{_abridge_script(script)}`"
+    return [StepResult(host, label, Status.FAILED, mask(failure)) for host, failure in failures.items()]
 
 
 def tabulate(script: str, outputs: Mapping[str, tuple[int | None, str]], left_out: Collection[str]) -> Table:

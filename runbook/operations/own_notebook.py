@@ -1,15 +1,18 @@
 """`Runbook`: a notebook of the user's own, whose cells declare steps. It needs no class."""
 
 import re
+from collections import defaultdict
 from collections.abc import Callable, Iterable
+from contextlib import nullcontext
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Any, Self, cast
 
 from IPython.core.getipython import get_ipython
 from IPython.display import display
 
-from runbook._util.interactive import is_kernel
+from runbook._util.interactive import is_interactive, is_kernel
 from runbook._util.wording import first
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.modes import Mode
@@ -26,6 +29,8 @@ from runbook.run.open_chapter.opening import compare_with_given
 from runbook.run.resuming.scope import Scope
 from runbook.site.arguments import NOTEBOOK
 lazy from runbook.engine.hosts import Hosts, Steps
+lazy from runbook.operations.additions import forget_removed, list_undeclared, remembering_additions
+lazy from runbook.records.summary import Summary
 lazy from runbook.site import HostParameters
 
 
@@ -40,6 +45,11 @@ class Runbook(Readings):
     """
 
     number, title = "notebook", "Own notebook"
+
+    @cached_property
+    def _declared(self) -> dict[str, list[FactStep]]:
+        """The steps of all calls so far, by host."""
+        return defaultdict(list)
 
     @classmethod
     def open(cls, site_file: str | Path, mode: str = Mode.PLAN, **options: Any) -> Self:
@@ -78,7 +88,8 @@ class Runbook(Readings):
         """Do the same on one host after the other, for a service of your own.
 
         `until` is a sh text that only reads, and succeeds on a healthy host. If it still fails `patience` seconds after
-        a restart, the host is rolled back, and the others are not changed.
+        a restart, the host is rolled back, and the others are not changed. An apply and a verify end with a check of it
+        on every host.
         """
         if not isinstance(until, str) or not until.strip():
             hint = 'for instance until="curl -fs localhost:8080/health"'
@@ -92,6 +103,21 @@ class Runbook(Readings):
             return chosen.rolling(listed, until=is_healthy, patience=patience, name=title)
 
         return self._run_steps(steps, hosts, name, call)
+
+    def finish(self) -> Summary:
+        """End the run, as `Chapter.finish` does.
+
+        In a numbered notebook that has run whole, first report as drift what it has added to a host and no longer
+        declares. In JupyterLab that is not known, because cells may have been skipped.
+        """
+        if self.number.isdecimal() and self._chapter_run.is_open and not is_interactive():
+            ran = {(step.host, step.step) for section in self._chapter_run.sections.started for step in section.steps}
+            left = list_undeclared(self.hosts().selected(), self._declared, ran, self.number)
+            if left:
+                self.apply(lambda host: left[host.name], list(left), name="no longer declared")
+            if self.mode is Mode.APPLY:
+                forget_removed(self.hosts().selected(), self.number)
+        return super().finish()
 
     def _run_steps(
         self,
@@ -107,7 +133,11 @@ class Runbook(Readings):
         by_host = {host.name: _list_steps(steps(host) if callable(steps) else steps) for host in chosen}
         labels = dict.fromkeys(step.label for listed in by_host.values() for step in listed)
         title = name or first(list(labels), 3) or "no steps"
-        with run.own_cells.titled(title) as section, LiveView(self.mode, section.executions) as view:
+        for host, listed in by_host.items():
+            self._declared[host] += listed
+        is_noted = self.number.isdecimal() and self.mode is Mode.APPLY
+        noting = remembering_additions(chosen.selected(), by_host, self.number) if is_noted else nullcontext()
+        with run.own_cells.titled(title) as section, LiveView(self.mode, section.executions) as view, noting:
             result = view.returns(run.diagnosis.call("", lambda: call(chosen, lambda host: by_host[host.name], title)))
         return _ShownResult.show(result) if is_kernel() else result
 

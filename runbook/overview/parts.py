@@ -9,7 +9,8 @@ from runbook.cluster.causes import ExaminedCluster
 from runbook.errors import RunbookError, SecretError, ServiceError
 from runbook.overview.daemon_states import UNKNOWN, failure_state, instance_state, master_state, slave_state
 from runbook.secrets import mask
-from runbook.services.marathon.apps.completeness import app_state, has_just_failed
+from runbook.services.marathon.apps.completeness import app_state
+from runbook.services.marathon.apps.staying_up import find_dying_apps
 from runbook.services.marathon.client import InstanceView
 from runbook.services.marathon.instances.framework import FrameworkStanding
 from runbook.services.marathon.model import MarathonApp
@@ -23,8 +24,7 @@ from runbook.services.registry.questions import is_read_only
 from runbook.services.zookeeper.ensemble import Ensemble
 from runbook.services.zookeeper.questions import divergence, zookeeper_ensemble
 from runbook.site import Site
-from runbook.views.findings import Finding, Severity
-lazy from runbook.services.marathon.rules.scheduling import dying  # its imports would slow a healthy `status`
+from runbook.views.findings import Severity
 
 NAMED = 5
 """How many hosts or apps a summary names."""
@@ -121,13 +121,11 @@ def ask_marathon(cluster: ExaminedCluster) -> Iterator[PartStatus]:
 
 def _add_dying_apps(status: PartStatus, cluster: ExaminedCluster) -> PartStatus:
     """Return the row of the apps as at least a warning if one keeps dying. Marathon's counts hide that."""
-    if not any(has_just_failed(app, cluster.time) for app in listed_apps(cluster)):
-        return status
     try:
-        names = [item.subject for item in dying.function(cluster) if isinstance(item, Finding)]
+        dying = find_dying_apps(cluster, listed_apps(cluster))
     except RunbookError:
-        return replace(status, summary=f"{status.summary}; their failed tasks could not be counted")
-    if not names:
+        return replace(status, summary=f"{status.summary}; their ended tasks could not be counted")
+    if not (names := [item.app.id for item in dying if item.app.id not in status.ill]):
         return status
     summary = f"{status.summary}; {first([f'{name}: {DYING}' for name in names], NAMED)}"
     state = Severity.WARNING if status.state is Severity.OK else status.state

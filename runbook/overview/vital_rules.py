@@ -1,6 +1,6 @@
 """The rules that can make a row of `status` unhealthy although its service answers.
 
-A rule belongs here if it sees a present fault that no service reports, and `glance.py` has a sign of that fault.
+A rule belongs here if it sees a present fault that no service reports.
 """
 
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,30 +1,31 @@
 """Read the hosts for `status`, to find faults that keep a service from working although it answers.
 
-`glance` reads each host cheaply, and `vital_rules` examines the suspect ones. See docs/how-to/check-a-cluster.md.
+It runs the rules that `vital_rules` lists. See docs/how-to/check-a-cluster.md.
 """
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from itertools import compress
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.wording import first, plural
 from runbook.cluster.causes import ExaminedCluster
 from runbook.cluster.causes.areas import only_runs_tasks
 from runbook.cluster.causes.diagnosis import WORKERS_EXAMINED
+from runbook.engine.undo import host_note
 from runbook.errors import AuthenticationRefused, BecomeFailed, RunbookError
 from runbook.hosts.facts import FactUnknown
+from runbook.hosts.facts.files import FileText
 from runbook.hosts.facts.system import Uname
-from runbook.overview.glance import is_suspect
 from runbook.overview.open_changes import OpenChanges
 from runbook.overview.parts import NAMED, PartStatus
+from runbook.overview.vital_rules import examine
+from runbook.run.locks.holder import HOST_FILE
 from runbook.secrets import mask
 from runbook.services.docker.rules.defaults import not_reached
 from runbook.services.platform.rules.directories import mysql_directory
 from runbook.site import Site
 from runbook.views.findings import Finding, Severity
-lazy from runbook.overview.vital_rules import examine  # its imports take as long as a healthy `status`
 
 HOSTS = "hosts"
 CHANGE = "change"
@@ -53,18 +54,17 @@ class Vitals:
     def ask(cls, cluster: ExaminedCluster) -> Vitals:
         """Read the hosts. Raises nothing."""
         names = select_hosts_to_read(cluster.site)
-        suspicions = run_concurrently(partial(is_suspect, cluster), names)
-        failures = {name: failure for name in names if (failure := _explain_failed_login(cluster, name))}
-        suspects = [name for name in compress(names, suspicions) if name not in failures]
+        reasons = run_concurrently(partial(_explain_failed_login, cluster), names)
+        failures = {name: reason for name, reason in zip(names, reasons, strict=True) if reason}
+        read = [name for name in names if name not in failures]
         not_seen = []
         if failures:
             reason = next(iter(failures.values()))
             not_seen.append(f"disks, kernel and Docker of {first(list(failures), NAMED)}: {reason}")
         faults: Mapping[str, Sequence[Finding]] = {}
-        if suspects:
-            faults, gaps = examine(cluster, suspects)
+        if read:
+            faults, gaps = examine(cluster, read)
             not_seen += [gap.summary for gap in gaps]
-        read = [name for name in names if name not in failures]
         damaged, open_changes = [], []
         for name in read:
             try:
@@ -121,7 +121,7 @@ class Vitals:
 
 
 def _note_unreached_containers(cluster: ExaminedCluster, name: str) -> list[str]:
-    """Return a line for a host's containers that lack a setting of Docker. `glance` has read the facts."""
+    """Return a line for a host's containers that lack a setting of Docker."""
     if "docker" not in cluster.site.host(name).roles:
         return []
     try:
@@ -134,6 +134,7 @@ def _note_unreached_containers(cluster: ExaminedCluster, name: str) -> list[str]
 def _explain_failed_login(cluster: ExaminedCluster, name: str) -> str:
     """Return why a host cannot be read; empty if it can."""
     try:
+        cluster.host(name).load([Uname(), host_note.fact(), FileText(HOST_FILE)])  # `status` needs these files later
         cluster.host(name).need(Uname())
     except (AuthenticationRefused, BecomeFailed) as error:  # the hint warns before another try locks the account
         return mask("; ".join(filter(None, (error.message, error.hint))))

@@ -128,6 +128,22 @@ def verify(directory: Path, chain: Chain | None = None) -> Verification:
     return result
 
 
+def is_modified(directory: Path, *, reads_journal: bool = True) -> bool:
+    """Return whether what a reader takes from a closed record was modified: `record.json`, and also the journal.
+
+    It compares two hashes, and calls `verify` only if they differ.
+    """
+    with contextlib.suppress(OSError, RecordError, *MALFORMED):
+        data = files.read(directory / RECORD)
+        if record_json.seal(data) == files.read(directory / SEAL) and (
+            not reads_journal or fast_json.loads(data)["files"][journal.NAME] == files.digest(directory / journal.NAME)
+        ):
+            return False
+    return (
+        record.is_record(directory) and os.path.lexists(directory / RECORD) and verify(directory).verdict == "modified"
+    )
+
+
 def neighbours(directory: Path) -> list[Path]:
     """Return the paths of `record.json` of the other records beside this one."""
     parent = record.parent_of(directory)

@@ -28,7 +28,7 @@ from runbook.engine import own_commands
 from runbook.engine.checks import CheckOutcome, CheckResult, check
 from runbook.engine.choices import Choices
 from runbook.engine.modes import Mode
-from runbook.errors import RENEW, ApplyFailed, CheckFailed, ParameterError, Problem
+from runbook.errors import RENEW, ApplyFailed, CheckFailed, ParameterError, Problem, StepFailed
 from runbook.hosts.executions.execution import OWN_READING
 from runbook.run.launcher import Launcher
 from runbook.run.open_chapter import opening
@@ -205,10 +205,11 @@ class Chapter:
         With `read_only`, the command runs in every mode. Otherwise it counts as a change: it runs only in `apply`, and
         only on hosts that the run may change. No gate or guard applies, so prefer a step, such as `Command`.
 
-        The record gets the command with each host's status and output. A host that fails or does not answer is only a
-        row. Of a long output, the table has both ends; `hosts().run(script, read_only=True)` returns all of it.
+        The record gets the command with each host's status and output. Of a long output, the table has both ends;
+        `hosts().run(script, read_only=True)` returns all of it.
 
-        Raises ParameterError for an unknown name, before any host is asked, and RecordError.
+        Raises StepFailed if a command that counts as a change fails on a host, or gets no answer. With `read_only`,
+        such a host is only a row. Raises ParameterError for an unknown name, before any host is asked, and RecordError.
         """
         self._chapter_run.refuse_closed()
         named = self.hosts().only(*own_commands.hosts_named(self.site, hosts))
@@ -216,6 +217,10 @@ class Chapter:
             outputs = named.run_recorded(OWN_READING, script, deadline)
         elif self.mode is Mode.APPLY:
             outputs = named.selected().run_own(script, deadline)
+            if failures := {host: output.failure() for host, output in outputs.items() if not output.ok}:
+                results = own_commands.list_failures(script, failures)
+                message = "\n".join(f"{result.host}: {result.step}: {result.summary}" for result in results)
+                raise StepFailed(message, "correct the command; if it may fail, let it end with `true`")
         else:
             outputs = {}
             if self.mode is Mode.PLAN:

@@ -426,6 +426,8 @@ class MarathonParameters(DaemonParameters):
     # the VOLUMEs of images, and other paths in containers, whose files may end with their task, such as a cache:
     # `/web:/var/cache/nginx`
     disposable_volumes: tuple[AppVolume, ...] = ()
+    # for how many seconds a deployment, a revert or a restore watches its new tasks; it fails if one of them dies
+    watch_seconds: Annotated[int, Field(strict=True, ge=0, le=3600)] = 20
 
     @property
     def api_port(self) -> int:
@@ -443,7 +445,7 @@ class DockerParameters(Parameters):
 
     package: Package = "docker-engine"  # the name of the package
     version: Version | None = None  # version-release; null: the newest in the yum repository
-    # keys of daemon.json, such as {log-level: warn}; null removes one. `insecure-registries` only adds entries.
+    # keys of daemon.json, such as {log-level: warn}; null removes one. `insecure-registries` keeps others' entries.
     settings: DeclaredJson = {}
     # names (with * and ?) of keys in daemon.json that others maintain: not reported as drift
     allowed_settings: tuple[SettingName, ...] = ()

@@ -354,7 +354,9 @@ class _GateRounds[Client, State]:
             *self._approval.beyond_plan([_describe_change(self._step, change)]),
             *_build_gate_requests(self._step, change),
         ]
-        if any(self._approved.get(request.plan, change) != change for request in requests):
+        approved = (self._approved.get(request.plan, change) for request in requests)
+        # A summary also counts tasks, which come and go in a crash loop. No gate has asked about it.
+        if any(replace(earlier, summary=change.summary) != change for earlier in approved):
             # Asking again would not show what differs.
             raise StepFailed(
                 f"{self._step.label}: the state changed while waiting for approval; nothing was changed",

@@ -50,6 +50,7 @@ from runbook.steps.container_options import can_pass, create_options, mounts
 from runbook.steps.container_rollback import return_of
 from runbook.steps.daemons import roles_of_containers
 from runbook.steps.images import NO_DOCKER, once_docker_answers, repository
+from runbook.steps.mounted_files import find_replaced_files, is_written
 from runbook.steps.services import LOG_LINES, steady
 
 RECREATE = "recreate-container"
@@ -114,7 +115,8 @@ class Container(Restartable):
 
     ports: maps each host port to a TCP port in the container.
     environment: variables. A Secret is compared and set but never shown, and no value appears in a command line.
-    volumes: maps each host directory to its mount point in the container.
+    volumes: maps each directory or file of the host to its mount point in the container. If a mounted file is replaced,
+    so is the container, which would keep reading the former one.
     command: empty means the command of the image.
     gate: the approval required to replace the container. Without one, `recreate-container` is asked if the new
     container would lack data of the present one: in a `VOLUME` of its image, in its own files, or in another mount.
@@ -155,7 +157,7 @@ class Container(Restartable):
 
     @property
     def reads(self) -> frozenset[str]:
-        return frozenset({f"image:{self.image}"})
+        return frozenset({f"image:{self.image}", *self.volumes})
 
     @property
     def label(self) -> str:
@@ -204,6 +206,9 @@ class Container(Restartable):
         differences |= self._compare_settings(inspected, desired, host)
         kept = self._list_kept_settings(inspected, differences, host)
         foreign = {key: differences.pop(key) for key in kept if key in differences}
+        details = ContainerDetails(inspected)
+        files = find_replaced_files(host, details, pending)
+        differences |= {f"file {path}": ("the container's version", "the host's, if that differs") for path in files}
         needs_replacement = bool(differences.keys() - {"restart", "name"})
         if not needs_replacement:
             return self._plan_in_place(inspected, differences, takeover_actions, where) or self._report_kept_settings(
@@ -215,6 +220,9 @@ class Container(Restartable):
         if gate is None and (lacking := self._list_lacking_data(inspected, kept, host)):
             gate = RECREATE
             consequence += f"; it starts without the data in {', '.join(str(place.described) for place in lacking)}"
+        if written := [path for path in files if is_written(host, details, path)]:
+            gate = gate or RECREATE
+            consequence += f"; what it has written to the former {', '.join(written)} is lost"
         if named_container(host, self._set_aside) is not None:
             consequence += f"; {self._set_aside}, which an earlier replacement has left, is removed"
         return Change(

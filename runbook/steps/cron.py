@@ -9,9 +9,10 @@ from runbook.engine.step import FactStep, check_name
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
+from runbook.hosts.facts.files import PathStatus
 from runbook.hosts.facts.system import ProgramPath
 from runbook.hosts.facts.units import Unit
-from runbook.hosts.facts.users import UserName
+from runbook.hosts.facts.users import HomeDirectory, UserName
 from runbook.steps.files import Absent, File
 
 DIRECTORY = "/etc/cron.d"
@@ -32,11 +33,13 @@ _FIELDS = (
 
 @dataclass(frozen=True)
 class Cron(FactStep):
-    """A cron job, in `/etc/cron.d/runbook-NAME`. The step fails if the host lacks `user`, or cron does not run.
+    """A cron job, in `/etc/cron.d/runbook-NAME`. The step fails without cron, without `user`, or without its home.
 
     schedule: the five fields of crontab(5), in the host's time zone, or a nickname such as `@daily`.
     command: one line of sh, which every user of the host can read. `%` needs no backslash. `PATH` includes `sbin`.
     absent: remove the job. Only `name` is needed then.
+
+    Cron also skips the jobs of a user whose password has expired. The step does not detect that.
     """
 
     name: str
@@ -61,11 +64,16 @@ class Cron(FactStep):
         return f"cron job {self.name}"
 
     @property
+    def path(self) -> str:
+        return f"{DIRECTORY}/runbook-{self.name}"
+
+    @property
     def _file_step(self) -> File | Absent:
-        path = f"{DIRECTORY}/runbook-{self.name}"
         if self.absent:
-            return Absent(path)
-        return File(path, f"{_HEADER}{' '.join(self.schedule.split())} {self.user} {_escape_percent(self.command)}\n")
+            return Absent(self.path)
+        return File(
+            self.path, f"{_HEADER}{' '.join(self.schedule.split())} {self.user} {_escape_percent(self.command)}\n"
+        )
 
     @property
     def touches(self) -> frozenset[str]:
@@ -77,7 +85,8 @@ class Cron(FactStep):
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
-        return (*self._file_step.needed_facts, UserName(self.user), *map(ProgramPath, _DAEMONS), *map(Unit, _DAEMONS))
+        user = UserName(self.user), HomeDirectory(self.user)
+        return (*self._file_step.needed_facts, *user, *map(ProgramPath, _DAEMONS), *map(Unit, _DAEMONS))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Return the change that writes or removes the job's file. Raises StepFailed if cron would not run the job."""
@@ -86,7 +95,7 @@ class Cron(FactStep):
         return self._file_step.plan_on(host, pending)
 
     def _require_cron(self, host: HostFacts) -> None:
-        """Raise StepFailed unless cron is installed, is not stopped, and knows the user."""
+        """Raise StepFailed unless cron is installed, is not stopped, and can run a job as the user."""
         if not host.existing(map(ProgramPath, _DAEMONS)):
             raise StepFailed("cron is not installed", 'apply Package("cronie") and Service("crond") in an earlier call')
         units = host.existing(map(Unit, _DAEMONS))
@@ -94,6 +103,10 @@ class Cron(FactStep):
             raise StepFailed("cron does not run", 'apply Service("crond") in an earlier call')
         if host.value(UserName(self.user)) != self.user:  # cron takes no uid
             raise StepFailed(f"the host has no user named {self.user}", "create the user first, or name another")
+        home = host.need(HomeDirectory(self.user))
+        if self.user != "root" and host.value(PathStatus(home)) is None:
+            message = f"cron runs no job of {self.user}, because its home {home} does not exist"
+            raise StepFailed(message, "create it with a Directory step in an earlier call, or name another user")
 
     def reviewed(self, change: Change) -> Sequence[str]:
         return self._file_step.reviewed(change)
@@ -111,6 +124,11 @@ def _find_command_problem(command: str) -> str:
     """Return why cron would not run the whole command; empty if it would."""
     if not isinstance(command, str) or not command.strip() or re.search(r"[\n\r\0]", command.strip()):
         return "expected a command of one line; put a longer one into a script, with File"
+    pieces = re.findall(r"""\\.|'[^']*'|"(?:\\.|[^"\\])*\"""", command)  # escapes, and quoted texts
+    if "\\\\" in command or any("\\%" in piece[1:] for piece in pieces):
+        return (
+            "cron may drop a backslash before % or \\; write % without one, or put the command into a script, with File"
+        )
     if len(_escape_percent(command).encode()) > _LONGEST_COMMAND:
         return f"the command is longer than {_LONGEST_COMMAND} bytes; put it into a script, with File"
     return ""

@@ -4,6 +4,7 @@
 
 The paths in `restart_if_newer` are *watched*: a running service is restarted if one of them changed after its start, or
 is *pending*, which means that an earlier step of this run will change it, or an entry of that directory.
+A file that has the content with which the runbook started the running process has not changed, whatever its time.
 
 The engine calls `compare_on` for the differences, `change` for the actions that remove them, and `script` for the sh
 text. It runs that text itself: no method here changes a host. If a restart fails, the engine restores the files and
@@ -37,6 +38,7 @@ from runbook.hosts.facts.units import NO_UNIT, Enablement, Unit, UnitState
 from runbook.hosts.ssh.shell import quote
 from runbook.site import Role, Site
 from runbook.steps.daemons import roles_of_names, roles_of_unit
+from runbook.steps.loaded import has_loaded, noting_loaded
 
 STEADY = 2.0
 """Seconds that a service must stay up to count as started: with a wrong flag it exits within one second."""
@@ -67,7 +69,8 @@ def file_times(paths: Sequence[str]) -> list[AnyFact]:
 def newer(name: str, host: HostFacts, started: float, pending: frozenset[str], paths: Sequence[str]) -> list[str]:
     """Return the files of `paths` that will change (`pending`), or have changed since the service `name` started.
 
-    A modification time that the parameters accept (`as_found`) does not count. `started` is in seconds since 1970, by
+    A file does not count if it has the content that the service has loaded, or a modification time that the parameters
+    accept (`as_found`). `started` is in seconds since 1970, by
     the host's clock. Raises StepFailed if a modification time is in the future: the file would seem newer than the
     service even after a restart.
     """
@@ -81,7 +84,9 @@ def newer(name: str, host: HostFacts, started: float, pending: frozenset[str], p
             )
         if file.modified > started and file.kind != "link" and file.path not in changed:
             moment = datetime.fromtimestamp(file.modified, UTC)
-            if not host.as_found.accepts(f"time of {file.path}", f"{moment:%Y-%m-%d %H:%M:%S.%f} UTC"):
+            if not host.as_found.accepts(
+                f"time of {file.path}", f"{moment:%Y-%m-%d %H:%M:%S.%f} UTC"
+            ) and not has_loaded(host, name, started, file):
                 changed.append(file.path)
     return changed
 
@@ -158,7 +163,7 @@ class _ServiceBase(FactStateStep, Restartable):
     def drift_in(self, host: HostFacts, path: str) -> Mapping[str, bool]:
         """Return the drift of `path` if it was modified after the running process started; otherwise `{}`."""
         started = self.read_daemon(host).started
-        if not started or not newer(self.label, host, started, frozenset(), [path]):
+        if not started or not newer(self.label.removeprefix("service "), host, started, frozenset(), [path]):
             return {}
         return drift_by_time(host.need(PathStatus(path)).modified, is_costly=False)
 
@@ -443,7 +448,7 @@ class Service(_ServiceBase):
                 rounds = " ".join(map(str, range(_END_ROUNDS)))
                 lines.append(f"for _ in {rounds}; do {stays} || {{ systemctl restart {name}; break; }}; done")
             lines.append(f"{stays} || {{ {status}; exit 1; }}")
-        return "\n".join(lines) + "\n"
+        return noting_loaded(self.name, self.restart_if_newer if starts(change) else (), "\n".join(lines) + "\n")
 
 
 def steady() -> str:
@@ -639,12 +644,13 @@ class CommandService(_ServiceBase):
             "stop": self._command("stop"),
         }
         actions = {"start": _START, "stop": _STOP}
+        commands = "".join(actions[action].format(**fields) for action in change.actions)
         return (
             self.functions
             + _AWAIT.format(rounds=self.timeout * 5)
             + steady()
             + self._prepare(change)
-            + "".join(actions[action].format(**fields) for action in change.actions)
+            + noting_loaded(self.name, self.restart_if_newer if starts(change) else (), commands)
         )
 
     def _prepare(self, change: Change) -> str:

@@ -5,7 +5,7 @@ Sources: sysctl.d(5) and src/sysctl/sysctl.c of systemd 219; `--system` in sysct
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from runbook.engine.change import Change, ChangePayload, ChangeUndo
 from runbook.engine.diff import ABSENT, before_after
@@ -26,6 +26,12 @@ DIRECTORIES = ("/etc/sysctl.d", "/run/sysctl.d", "/usr/local/lib/sysctl.d", "/us
 """The boot reads their files in the order of the names. Of two files with one name, it reads only the first."""
 TUNED = ("/etc/tuned", "/usr/lib/tuned")
 
+FORWARDING, LOCAL_PORTS = "net.ipv4.ip_forward", "net.ipv4.ip_local_port_range"
+FEWEST_PORTS = 256
+"""The smallest range of `LOCAL_PORTS` that is no fault."""
+
+_INTERFACES = "/proc/net/dev"
+_OF_INTERFACES = re.compile(r"net\.(ipv[46])\.(conf\..*|ip_forward)")
 _DISABLED = "# overridden by runbook: "
 _FORMER = "# former value: "
 
@@ -56,6 +62,10 @@ class Sysctl(FactStep):
     Another value in /etc/sysctl.conf is commented out, until `absent` restores it. The step fails if a later file or
     tuned would override the value at boot. If the kernel refuses the value, nothing changes. A parameter of a module
     survives a reboot only if the module is listed in /etc/modules-load.d. The rollback of a restart does not undo it.
+
+    A value that `status` would report as a fault needs the gate `change-setting`: forwarding turned off on a host with
+    Docker's bridge, and fewer than 256 local ports. If a kernel was installed while the file existed, its initramfs has
+    a copy: after `absent`, run `dracut -f`.
     """
 
     name: str
@@ -80,12 +90,19 @@ class Sysctl(FactStep):
 
     @property
     def touches(self) -> frozenset[str]:
-        return frozenset({self.path, SYSCTL_CONF})
+        is_of_all = self.name == FORWARDING or ".conf.all." in self.name
+        return frozenset({self.path, SYSCTL_CONF, *(self._coupled if is_of_all else ())})
 
     @property
     def reads(self) -> frozenset[str]:
         """Not sysctl.conf: the script edits single lines of it, so several of these steps fit into one wave."""
-        return frozenset({self.path})
+        return frozenset({self.path, *self._coupled})
+
+    @property
+    def _coupled(self) -> list[str]:
+        """The directory of the interfaces' parameters, if it is one. Setting one for all interfaces resets others."""
+        found = _OF_INTERFACES.fullmatch(self.name)
+        return [f"{KERNEL}/net/{found[1]}/conf"] if found else []
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
@@ -103,8 +120,7 @@ class Sysctl(FactStep):
 
     @property
     def _assignment(self) -> str:
-        """The start of a line that sets the parameter, as a pattern for both Python and `sed -r`."""
-        return rf"\s*-?{re.sub('[./]', '[./]', self.name)}\s*="
+        return _match_assignment(self.name)
 
     def _build_file_step(self, former: str) -> File | Absent:
         if self.absent:
@@ -148,7 +164,10 @@ class Sysctl(FactStep):
             expression = quote(f"s,^{old}({self._assignment}),{new}\\1,")
             script += f"{MAIN}sed -r -i --follow-symlinks {expression} {quote(SYSCTL_CONF)}\n"
         undo = ChangeUndo(outlasts_rollback=True)
-        return Change(", ".join(actions), diff, payload=ChangePayload(shell=script), undo=undo)
+        change = Change(", ".join(actions), diff, payload=ChangePayload(shell=script), undo=undo)
+        if harm := find_harm(host, self.name, desired):
+            return replace(change, gate="change-setting", consequence=f"set {self.name} to {desired}: {harm}")
+        return change
 
     def _read_kernel(self, host: HostFacts) -> str | None:
         """Return the running value; None if an `absent` parameter is unknown. Raises StepFailed if it is no setting."""
@@ -170,13 +189,8 @@ class Sysctl(FactStep):
 
     def _refuse_overrides(self, host: HostFacts) -> None:
         """Raise StepFailed if a later file or the profile of tuned sets another value at boot."""
-        files: dict[str, HostFile] = {}
-        for directory in reversed(DIRECTORIES):
-            entries = host.value(FileTree(directory)) or ()
-            files |= {file.name: file for file in entries if file.path == f"{directory}/{file.name}"}
-        for name, file in files.items():
-            is_later = name.endswith(".conf") and name > self.path.rpartition("/")[2] and file.kind == "file"
-            if is_later and (lines := self._find_conflicts(file.text)):
+        for name, file in _read_boot_files(host).items():
+            if name > self.path.rpartition("/")[2] and (lines := self._find_conflicts(file.text)):
                 raise StepFailed(f"{file.path} would override it at boot: {lines[-1]}", "remove that line first")
         for path, text in _read_tuned_profiles(host).items():
             if lines := self._find_conflicts(text):
@@ -202,6 +216,40 @@ class Sysctl(FactStep):
 
     def script(self, change: Change) -> str:
         return change.payload.shell
+
+
+def find_harm(host: HostFacts, name: str, value: str) -> str:
+    """Return what a value of a parameter breaks on a host; empty if nothing is known. `status` uses it too."""
+    numbers = [int(word) for word in value.split() if word.isdecimal()]
+    is_forwarding = name in (FORWARDING, "net.ipv4.conf.all.forwarding")
+    if is_forwarding and numbers == [0] and "docker0:" in (text_of(host, _INTERFACES) or ""):
+        return "other hosts can no longer reach the containers on Docker's bridge"
+    if name == LOCAL_PORTS and len(numbers) == 2 and numbers[1] - numbers[0] < FEWEST_PORTS:
+        return "too few ports are left for outgoing connections"
+    return ""
+
+
+def find_boot_file(host: HostFacts, name: str) -> str:
+    """Return the path of the last file that sets a parameter at boot; empty if none does."""
+    texts = {file.path: file.text for _, file in sorted(_read_boot_files(host).items())}
+    ordered = {SYSCTL_CONF: text_of(host, SYSCTL_CONF) or ""} | texts
+    return next(
+        (path for path, text in reversed(ordered.items()) if re.search(f"(?m)^{_match_assignment(name)}", text)), ""
+    )
+
+
+def _read_boot_files(host: HostFacts) -> dict[str, HostFile]:
+    """Return by name the files of `DIRECTORIES` that the boot reads."""
+    files: dict[str, HostFile] = {}
+    for directory in reversed(DIRECTORIES):
+        entries = host.value(FileTree(directory)) or ()
+        files |= {file.name: file for file in entries if file.path == f"{directory}/{file.name}"}
+    return {name: file for name, file in files.items() if name.endswith(".conf") and file.kind == "file"}
+
+
+def _match_assignment(name: str) -> str:
+    """Return the start of a line that sets a parameter, as a pattern for both Python and `sed -r`."""
+    return rf"\s*-?{re.sub('[./]', '[./]', name)}\s*="
 
 
 def _join_fields(value: str) -> str:

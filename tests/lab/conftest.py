@@ -110,9 +110,9 @@ def ask(lab: Lab) -> Ask:
 
 @pytest.fixture(scope="session")
 def site_file(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The parameters of the shared cluster: those of the lab, and the flag that `rolled_out` gives to masters."""
+    """The parameters of the shared cluster: those of the lab, a short watch, and the masters' flag of `rolled_out`."""
     allowed = {"master": {"allowed_flags": ["slave_ping_timeout"]}}
-    return changed(lab.site_file, tmp_path_factory.mktemp("site"), mesos=allowed)
+    return changed(lab.site_file, tmp_path_factory.mktemp("site"), mesos=allowed, marathon={"watch_seconds": 3})
 
 
 @pytest.fixture(scope="session")

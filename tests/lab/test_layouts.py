@@ -243,7 +243,7 @@ def test_the_daily_check_finds_nothing_about_versions_or_software(
 
 
 def test_export_has_every_app_and_the_data_of_mysql(workstation: Workstation) -> None:
-    workstation.run("export", "compose", "shop.yml", "--to", "export")
+    workstation.run("export", "compose", "shop.yml", "--to", "export", statuses=(3,))
     apps = json.loads((workstation.directory / "export/report.json").read_text())["apps"]
     data = {app["id"]: [move["path"] for move in app["data"]] for app in apps}
     assert data == {"/shop/web": [], "/shop/worker": [], "/shop/db": ["/srv/mysql"]}

@@ -101,6 +101,7 @@ def test_a_master_that_does_not_start_stops_the_rollout_with_its_log(
     quorum, flag = "/etc/mesos-master/quorum", "/etc/mesos-master/zk_session_timeout"
     for node in lab.nodes:
         ask(node, f"touch -r {quorum} /run/then; touch {quorum}")  # so that all masters are to be restarted
+        ask(node, "rm -f /var/lib/runbook/loaded/mesos-master")
     first, *others = (lab.node(host.name) for host in master_ensemble(Cluster(site)).order(site.hosts))
     pids = [ask(node, f"{PID} mesos-master") for node in others]
     allowed = {"master": {"allowed_flags": ["slave_ping_timeout", "zk_session_timeout"]}}
@@ -151,7 +152,7 @@ def test_a_restarted_slave_keeps_its_tasks(
 ) -> None:
     node, slave_id, _ = slave
     process = ask(node, f"pgrep -xf '{LONG.removeprefix('exec ')}'")
-    ask(node, "touch /etc/mesos-slave/hostname")
+    ask(node, "rm -f /var/lib/runbook/loaded/mesos-slave; touch /etc/mesos-slave/hostname")
     result = open_chapter(MesosSlaves, "apply").start()
     assert [(step.host, step.step) for step in result.having(Status.CHANGED)] == [(node.name, "service mesos-slave")]
     assert slave_registrations(Cluster(site)).slaves[node.name].id == slave_id

@@ -163,7 +163,7 @@ def test_a_changed_heap_is_drift_and_needs_a_gate(open_chapter: Open, variant: V
     with pytest.raises(DriftFound, match=r"zookeeper-env.sh was changed \(now -Xmx200m\)"):
         converge(open_chapter, file, "verify")
     assert converge(open_chapter, file) == {"ok"}
-    ask(node, f"touch {CONF}/zoo.cfg")
+    ask(node, f"rm -f /var/lib/runbook/loaded/zookeeper; touch {CONF}/zoo.cfg")
     with pytest.raises(GateRefused, match="activate-foreign-flags"):
         converge(open_chapter, file)
     converge(open_chapter, file, yes=True)
@@ -173,6 +173,7 @@ def test_a_changed_heap_is_drift_and_needs_a_gate(open_chapter: Open, variant: V
 
 def test_the_hint_for_files_of_root_lets_it_start(open_chapter: Open, variant: Variant, lab: Lab, ask: Ask) -> None:
     file, node = variant(), lab.nodes[2]
+    ask(node, "rm -f /var/lib/runbook/loaded/zookeeper")
     pid = ask(node, f"chown -R root {DATA}/version-2 {ROOT}/logs; touch {CONF}/zoo.cfg; echo {PID}")
     with pytest.raises(ApplyFailed, match="the user second has no access") as refused:
         converge(open_chapter, file)

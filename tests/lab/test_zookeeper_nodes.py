@@ -81,7 +81,7 @@ def test_manual_changes_are_drift_until_they_are_removed(open_chapter: Open, lab
 def test_a_rolling_restart_never_loses_the_quorum(open_chapter: Open, site: Site, lab: Lab, ask: Ask) -> None:
     """A leader without a quorum steps down, so that each loss of the quorum would begin a further epoch."""
     for node in lab.nodes:
-        ask(node, f"touch {CFG}")
+        ask(node, f"rm -f /var/lib/runbook/loaded/zookeeper; touch {CFG}")
     (leader,) = zookeeper_ensemble(Cluster(site)).leaders
     assert leader.stats is not None
     states: list[str] = []

@@ -20,7 +20,7 @@ from runbook.run.locks.cluster_lock import ClusterLock
 from runbook.secrets import redaction
 from runbook.services.common.daemon import addresses
 from runbook.services.common.machines import is_relative
-from runbook.services.marathon.apps import own_apps
+from runbook.services.marathon.apps import watch
 from runbook.services.mesos import host_names
 from runbook.site import Site
 from tests.support.hosts.local import PRESENT, LocalHost, write_program
@@ -50,7 +50,7 @@ def no_waiting_for_the_disk() -> Iterator[None]:
 def new_tasks_are_watched_once() -> Iterator[None]:
     """Read new tasks once: those of a double do not fail later."""
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(own_apps, "WATCH", 0.0)
+        patch.setattr(watch, "poll", lambda read, **_: read())
         yield
 
 

@@ -70,6 +70,7 @@ class HostRun:
     installing: in a plan, the label of a step of an earlier call that may bring any file, such as a package. The run
         sets it if it finds the first. earlier: the changes that these calls have shown.
     undo: where the changes are logged for a rollback. was_well: whether the host's daemon was healthy before them.
+    was_unwell: whether it was seen to fail its check, during an open restart.
     readers: the daemons that read its files, besides those among the steps.
     as_found: the differences from the parameters that the host keeps.
     condition: in a plan, when the apply makes these changes, if it does not always.
@@ -91,6 +92,7 @@ class HostRun:
     earlier: Sequence[Foreseen] = field(default=(), kw_only=True)
     undo: UndoLog | None = field(default=None, kw_only=True)
     was_well: bool = field(default=False, init=False)
+    was_unwell: bool = field(default=False, init=False)
     refused_steps: set[str] = field(default_factory=set, init=False)
     readers: Sequence[Restartable] = field(default=(), kw_only=True)
     as_found: AsFound = field(default_factory=AsFound, kw_only=True)
@@ -190,9 +192,9 @@ class HostRun:
             self.session, steps, self.mode, self.record, self.seconds, as_found=self.as_found, condition=condition
         )
 
-    def remember_health(self, is_healthy: bool) -> None:
-        """Set `was_well`, which is stored with each restart that the next waves begin."""
-        self.was_well = is_healthy
+    def remember_health(self, is_healthy: bool, *, is_unwell: bool) -> None:
+        """Set `was_well`, which is stored with each restart that the next waves begin, and `was_unwell`."""
+        self.was_well, self.was_unwell = is_healthy, is_unwell
 
     def read_for(self, step: FactStep) -> HostFacts:
         """Read the host for one step now, and record nothing. Raises StepFailed, and the errors of a connection."""
@@ -458,7 +460,9 @@ class HostRun:
         for run in runs:
             if daemon := as_daemon(run.step):
                 readers.append((daemon, run.facts))
-        return self.undo.begin_changes(self.host, self.record, changes, self.was_well, readers)
+        return self.undo.begin_changes(
+            self.host, self.record, changes, self.was_well, readers, was_unwell=self.was_unwell
+        )
 
     def _record_wave_results(self, transcript: Transcript) -> bool:
         """Set each step's result from the script's output, which may be incomplete. Return False if a step failed.

@@ -194,7 +194,9 @@ class CallRestarts:
     def before_turn(self, run: HostRun) -> None:
         """Check whether a host's daemon is healthy before it is changed, and store the answer in `run.was_well`."""
         timeout = min(_TOLERATED_SECONDS, self.health.patience) if run.restarts_daemon else 0.0
-        run.remember_health(bool(run.daemons) and self.health.holds_on(run.host, timeout))
+        is_well = bool(run.daemons) and self.health.holds_on(run.host, timeout)
+        is_unwell = not is_well and bool(self.open_on(run)) and self.health.blames(run.host, ())
+        run.remember_health(is_well, is_unwell=is_unwell)
 
     def await_host(self, run: HostRun, is_well: Callable[[], CheckOutcome]) -> None:
         """Wait until `is_well` holds for a changed host, then confirm its restarts.

@@ -158,6 +158,13 @@ class HostUndo:
             return True
         return daemon.instance in restart.loaded and not self._has_written(record, daemon)
 
+    def has_ended_healthy(self, label: str) -> bool:
+        """Return whether the open restart of a step has ended a healthy daemon, to which a later one can return."""
+        restart = self.restart_by(label)
+        if restart is None or restart.keeps_former:  # the next replacement removes the container that was kept
+            return False
+        return restart.has_begun and restart.was_well and restart.is_revocable
+
     def _has_written(self, record: str, daemon: DaemonReading) -> bool:
         """Return whether `record` has an unconfirmed write of a file that `daemon` reads."""
         return any(not write.is_foreign_to(record) for write in self.read_by(daemon))
@@ -183,17 +190,18 @@ class HostUndo:
         unread = [other for other in state.writes if other.record != write.record and not state._is_awaited(other)]
         return state.without(unread[:-UNREAD_WRITES])
 
-    def with_begun(self, restart: OpenRestart, change: Change) -> HostUndo:
+    def with_begun(self, restart: OpenRestart, change: Change, *, repairs: bool = False) -> HostUndo:
         """Return the state with the `restart` that `change` begins or continues. Its `former` is the daemon now.
 
         A rollback returns to the process that runs now. An earlier open restart of the step continues instead if no
-        process runs, or if this is no new change (`is_retry`). The state is unchanged if there is nothing to remember:
+        process runs, if this one `repairs` what that has broken, or if this is no new change (`is_retry`).
+        The state is unchanged if there is nothing to remember:
         no earlier restart, no write for the daemon, and no running instance that is kept or cannot return.
         """
         daemon = restart.former
         record = restart.record
         earlier = self.restart_by(restart.label)
-        continues = not daemon.instance or self.is_retry(restart.label, daemon, record)
+        continues = repairs or not daemon.instance or self.is_retry(restart.label, daemon, record)
         if earlier and continues and earlier.former.instance != daemon.instance:
             restart = self._continue_restart(earlier, daemon, record)
         writes = self.read_by(restart.former)

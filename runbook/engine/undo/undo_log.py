@@ -224,6 +224,8 @@ class UndoLog:
         wave: Iterable[tuple[FactStep, Change, HostFacts]],
         was_well: bool,
         readers: Sequence[Reader] = (),
+        *,
+        was_unwell: bool = False,
     ) -> list[str]:
         """Add the writes and restarts of a wave to the host's state and to the journal. Return a script per change.
 
@@ -232,6 +234,7 @@ class UndoLog:
 
         wave: each change with its step, and with the facts from which it was planned.
         was_well: whether the host was healthy before. readers: the daemons that may read the files.
+        was_unwell: whether it is known not to be. A restart then continues one that has ended a healthy daemon.
 
         Raises StepFailed, FactUnknown and RecordError; the changes must not be made then.
         """
@@ -251,9 +254,11 @@ class UndoLog:
             is_revocable = False
             if restarted := as_daemon(step):
                 reading = restarted.read_daemon(facts)
-                state = without_tried(state, step.label, reading, facts, record, self._name)
+                repairs = was_unwell and state.has_ended_healthy(step.label)
+                if not repairs:
+                    state = without_tried(state, step.label, reading, facts, record, self._name)
                 begun = OpenRestart(step.label, reading, was_well, keeps_former=change.undo.keeps_former, record=record)
-                state = state.with_begun(begun, change)
+                state = state.with_begun(begun, change, repairs=repairs)
                 restart = state.restart_by(step.label)
                 is_revocable = restart is not None and restart.is_revocable
             script = step.script(replace(change, undo=replace(change.undo, is_revocable=is_revocable)))

@@ -2,17 +2,19 @@
 
 import re
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Annotated
 
 import pandas as pd
 
 from runbook._util.wording import first, plural
+from runbook.cluster.causes import ExaminedCluster
 from runbook.cluster.cluster import Cluster
 from runbook.engine.choices import record_choice
 from runbook.engine.modes import Mode, Status
 from runbook.engine.results import ApplyResult
-from runbook.errors import StepFailed
+from runbook.errors import ServiceError, StepFailed
 from runbook.operations.app.steps import RetiredApp, RevertedApp, describe_data_left, describe_moved_tag
 from runbook.operations.app.versions import AppHistory
 from runbook.operations.arguments import Validation
@@ -21,9 +23,11 @@ from runbook.records.conclusion import Conclusion
 from runbook.run.chapter import section
 from runbook.services.marathon.apps.completeness import app_state, task_counts
 from runbook.services.marathon.apps.listing import AppListing
-from runbook.services.marathon.apps.own_apps import NAMED, AppRollout, check_tasks_last, may_be_dying
+from runbook.services.marathon.apps.own_apps import NAMED, AppRollout, check_tasks_last, judge_running
+from runbook.services.marathon.apps.staying_up import find_dying_apps, find_failure
 from runbook.services.marathon.apps.steps import remove_unused_secrets
 from runbook.services.marathon.definitions import App
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.questions import app_if_deployed
 from runbook.services.marathon.tables import tasks_table, with_host_names
@@ -155,6 +159,8 @@ class AppOperation(Operation):
             self._conclude(lines, edits)
         if self.mode is Mode.APPLY and result.having(Status.CHANGED, Status.OK):
             check_tasks_last(self.site, [target])
+        elif self.mode is Mode.VERIFY:
+            self.check(f"{self._name} runs all its instances", lambda: judge_running(self.site, [history.current]))
         return result
 
     def _retire(self) -> ApplyResult:
@@ -175,7 +181,11 @@ class AppOperation(Operation):
             return f"Marathon has no app {self._name}"
         hosts = first(sorted({task["host"] for task in with_host_names(app["tasks"], self.site)}), NAMED)
         state = f"{self._name}: {app_state(app)} ({task_counts(app)})" + (f" on {hosts}" if hosts else "")
-        return f"{state}; a task failed at {app['lastTaskFailure']['timestamp']}" if may_be_dying(app) else state
+        with ExaminedCluster(self.site) as cluster:
+            with suppress(ServiceError):  # the state must be shown without Mesos too; the checks do not hold then
+                state += "".join(f"; it keeps dying: {item}" for item in find_dying_apps(cluster, [app]))
+            failure = find_failure(MarathonApp.of(app), cluster.time)
+        return f"{state}; a task failed at {failure['timestamp']}" if failure else state
 
     def _conclude(self, remarks: Sequence[str] = (), edits: Sequence[str] = ()) -> None:
         """Record the app's state and newest versions as they are now, followed by `remarks` and `edits`."""

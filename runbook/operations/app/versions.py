@@ -75,11 +75,26 @@ class AppHistory:
             yield version, app["instances"], changes
 
     def find_previous(self) -> str:
-        """Return the newest version with another definition than the present one. Raises StepFailed without one."""
+        """Return the newest version with another definition than the present one.
+
+        Raises StepFailed without one, and while a scaling is unfinished: an earlier release would inherit that trouble.
+        """
+        name, earlier = self.current["id"], list(self.definitions.values())[1:]
+        if self.current["deployments"] and earlier and self._has_only_scaled(earlier[0]):
+            count = earlier[0]["instances"]
+            message = f"the last change of {name} is an unfinished scaling from {count} to {self.current['instances']}"
+            hint = (
+                f"to undo it, deploy the app with `instances: {count}`; to return to a release, pass -p version=VERSION"
+            )
+            raise StepFailed(message, hint)
         for version, app in self.definitions.items():
             if self.compare(self.current, without_fields(app, ["instances"])):
                 return version
         raise StepFailed(f"Marathon has no earlier definition of {self.current['id']}", "edit the app, and deploy it")
+
+    def _has_only_scaled(self, former: App) -> bool:
+        fields = {item.field for item in self.compare(self.current, former)}
+        return fields == {"instances"} and former["instances"] > 0
 
     def build_target(self, version: str) -> App:
         """Return the definition of a version with the present instances, and the present secrets in `env`.

@@ -47,11 +47,13 @@ def tabulate_usage(tasks: Iterable[KnownTask], before: Sample, after: Sample) ->
         key = task.host, task.executor or task.id
         first, last = before.get(key, _UNMEASURED), after.get(key, _UNMEASURED)
         cpus = (last.cpu_seconds - first.cpu_seconds) / (last.timestamp - first.timestamp or math.nan)
-        memory = last.mem_rss_bytes / MB, last.mem_limit_bytes / MB
-        percent = 100 * last.mem_rss_bytes / (last.mem_limit_bytes or math.nan)
-        rows.append((task.id, task.app, task.host, *memory, percent, cpus, last.cpus_limit, last.cpu_seconds))
+        # Mesos adds 32 MB for its executor, but gives Docker only the task's own memory as the limit.
+        used, limit = last.mem_rss_bytes / MB, task.docker_mb or last.mem_limit_bytes / MB
+        memory = used, limit, 100 * used / (limit or math.nan)
+        processors = cpus, last.cpus_limit, last.cpu_seconds
+        rows.append((task.id, task.app, task.host, *memory, *processors, task.docker_mb is not None))
     numbers = ("mem_mb", "mem_limit_mb", "mem_percent", "cpus", "cpus_limit", "cpu_seconds")
-    frame = _build_frame(rows, _TASK | dict.fromkeys(numbers, "float"))
+    frame = _build_frame(rows, _TASK | dict.fromkeys(numbers, "float") | {"in_docker": "bool"})
     frame["cpus"] = frame["cpus"].clip(lower=0)  # without cgroups, the time of a child that has ended is lost
     return frame.round(dict.fromkeys(numbers, 3) | {"mem_mb": 1, "mem_percent": 1})
 

@@ -75,7 +75,8 @@ class Readings(Chapter):
 
             run.usage(host="node2").nlargest(5, "mem_percent")
 
-        `cpus` is measured over a second or more. The limits include 32 MB and 0.1 CPUs for Mesos' executor.
+        `cpus` is measured over a second or more. A task `in_docker` is killed at its limit of memory. For any other,
+        the limit includes 32 MB for Mesos' executor, and is enforced only by the isolator `cgroups/mem`.
         """
         tasks, silent = self._find_tasks(self._begin_reading(), app, host, only_live=True)
         hosts = {task.host for task in tasks}

@@ -155,6 +155,7 @@ class ChangeMembers(EnsembleOperation, SlaveOperation):
             ],
             before=lambda host: marathon_instances(Cluster(site)).can_spare(host.name),
             until=lambda host: marathon_instances(Cluster(site)).led(),
+            checks_all=False,
         )
         return self.changes()
 

@@ -211,6 +211,7 @@ class EnsembleOperation(Operation):
             until=lambda host: _check_serves(site, host),
             order=lambda hosts: self._ask_ensemble(longer_site).order(hosts),
             patience=120.0,
+            checks_all=False,
         )
 
     def _resume_hand_over(self, site: Site, stage: EnsembleStage, host: HostParameters) -> None:

@@ -25,10 +25,10 @@ from runbook.pages.board.state import (
 from runbook.pages.workers import Throttle
 from runbook.secrets import mask
 from runbook.services.marathon.apps.capacity import ClusterCapacity
+from runbook.services.marathon.apps.staying_up import judge_apps, list_deaths
 from runbook.services.marathon.apps.waiting import summary
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.model import MarathonApp, MarathonTask
-from runbook.services.marathon.rules.scheduling import find_dying_apps
+from runbook.services.marathon.model import MarathonTask
 from runbook.services.mesos.client import Masters
 from runbook.services.mesos.host_names import names_of_slaves
 from runbook.services.mesos.questions import election
@@ -82,9 +82,8 @@ def list_dying(apps: Sequence[Mapping[str, Any]], mesos: MesosState | None) -> f
     """Return the ids of the apps whose tasks keep dying. Without the state of Mesos, none is known."""
     if mesos is None:
         return frozenset()
-    return frozenset(
-        app.id for app, _ in find_dying_apps(map(MarathonApp.of, apps), lambda: mesos.cluster, time.time())
-    )
+    now = time.time()
+    return frozenset(item.app.id for item in judge_apps(apps, list_deaths(apps, lambda: mesos.cluster, now), now))
 
 
 def _explain_queue(

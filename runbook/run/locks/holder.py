@@ -1,6 +1,7 @@
 """The holder of a cluster's lock, identified by its process."""
 
 import json
+import re
 from dataclasses import asdict, dataclass
 
 from runbook._util.interactive import operator
@@ -10,6 +11,7 @@ from runbook.records.process import ProcessIdentity, machine, start_time
 
 HOST_FILE = "/run/runbook/cluster.lock"
 """The lock on a host. While it is held, it has the id of the shell that holds it, a blank, and `Holder.data`."""
+_RECORD = re.compile(r"\d{8}T\d{6}Z-(.+)-[0-9a-f]{6}")
 
 
 @dataclass(frozen=True)
@@ -64,6 +66,8 @@ class Holder:
 
 def lock_held(site: str, holder: Holder | None, place: str) -> LockHeld:
     """Return the error for a lock that another rollout of the site, or an open chapter, holds at `place`."""
+    if holder is not None and (named := _RECORD.fullmatch(holder.record)):
+        site = named[1]  # two parameter files may have the same hosts
     if holder is not None and holder.chapter:
         return LockHeld(
             f"chapter {holder.chapter} of site {site} is still open in mode apply: {holder} ({place})",

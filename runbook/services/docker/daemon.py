@@ -35,14 +35,20 @@ class RevertibleDaemonJson(Revertible):
     """The settings of daemon.json. Objects are merged, so each member is a setting of its own, named `KEY MEMBER`."""
 
     def declared(self) -> Mapping[str, Any]:
-        return _flatten_members(self.site.declared(self.host, "docker"))
+        return self._without_registry(_flatten_members(self.site.declared(self.host, "docker")))
+
+    def _without_registry(self, settings: Mapping[str, Any]) -> dict[str, Any]:
+        """Return the settings without the site's own insecure registry, which belongs to chapter 7."""
+        return {
+            name: value for name, value in settings.items() if name != f"{SHARED_LIST} {self.site.registry_address}"
+        }
 
     def current(self, facts: HostFacts) -> Mapping[str, Any]:
         """Return the settings in the host's daemon.json, by flattened name. Raises StepFailed if it is invalid."""
         file = DaemonJson.of_file(text_of(facts, SETTINGS) or "", {})
         if file.invalid:
             raise StepFailed(file.invalid)
-        return _flatten_members(file.content)
+        return self._without_registry(_flatten_members(file.content))
 
     def unloaded(self, facts: HostFacts) -> Collection[str]:
         return DaemonJson.of(facts).waiting_keys
@@ -57,8 +63,8 @@ class RevertibleDaemonJson(Revertible):
         for name, value in values.items():
             key, _, member = name.partition(" ")
             has_members = any(other.startswith(f"{key} ") and upcoming[other] is not None for other in upcoming)
-            if not member:
-                parameters[key] = value
+            if not member or key == SHARED_LIST:
+                parameters[name] = value
             elif has_members and declared.get(key, {}) is not None:
                 parameters.setdefault(key, dict(declared.get(key, {})))[member] = value
             else:
@@ -67,12 +73,14 @@ class RevertibleDaemonJson(Revertible):
 
 
 def _flatten_members(content: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the settings with each object's members as `KEY MEMBER`, and without the insecure registries."""
+    """Return the settings with each member of an object, and each insecure registry, as `KEY MEMBER`."""
     settings: dict[str, Any] = {}
     for key, value in content.items():
         if isinstance(value, dict):
             settings |= {f"{key} {member}": item for member, item in value.items()}
-        elif key != SHARED_LIST:
+        elif key == SHARED_LIST and isinstance(value, list):
+            settings |= {f"{key} {entry}": True for entry in value}
+        else:
             settings[key] = value
     return settings
 

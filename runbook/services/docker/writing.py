@@ -45,9 +45,11 @@ class DeclaredDockerSettings(JsonMembers):
 
     @classmethod
     def of(cls, declared: Mapping[str, Any]) -> DeclaredDockerSettings:
-        members = {key: value for key, value in declared.items() if key != SHARED_LIST}
+        """Return the step. A key `insecure-registries ENTRY` comes from a revert, and removes that entry."""
+        members = {key: value for key, value in declared.items() if key.partition(" ")[0] != SHARED_LIST}
         included = {key: value for key, value in declared.items() if key == SHARED_LIST}
-        return cls(SETTINGS, members, included, declared=declared)
+        reverted = [key.partition(" ")[2] for key in declared if key.startswith(f"{SHARED_LIST} ")]
+        return cls(SETTINGS, members, included, {SHARED_LIST: reverted} if reverted else {}, declared=declared)
 
     @property
     def touches(self) -> frozenset[str]:

@@ -23,6 +23,7 @@ class KnownTask(msgspec.Struct, gc=False):
 
     `app`: the name of the task, if it is not Marathon's. `host`: the id of its slave, if that is forgotten.
     `failed`: it has failed, was lost, or is known to have been killed for its health.
+    `docker_mb`: the memory at which Docker kills it; None without Docker.
     """
 
     id: str
@@ -36,6 +37,7 @@ class KnownTask(msgspec.Struct, gc=False):
     executor: str = ""
     reason: str | None = None
     message: str | None = None
+    docker_mb: float | None = None
 
     @property
     def is_live(self) -> bool:
@@ -64,6 +66,8 @@ def merge_tasks(
             if name not in live and name not in ended and listed.get("version"):  # a reservation has no version
                 live[name] = _convert_listed(MarathonTask.of(listed), app, hosts)
                 tasks.append(live[name])
+            if name in live and live[name].started is None:
+                live[name].started = seconds(listed.get("startedAt"))
             if name in live and (results := list(filter(None, listed.get("healthCheckResults") or ()))):
                 live[name].healthy = all(result.get("alive") for result in results)
                 if not live[name].healthy:
@@ -104,11 +108,12 @@ def _convert_record(record: TaskRecord, hosts: Mapping[str, str]) -> KnownTask:
         hosts.get(record.slave_id) or _find_former_slave(record, hosts),
         _name_state(record.state),
         record.state in FAILED or was_unhealthy,
-        record.started,
+        None if record.has_later_start else record.started,
         None if record.is_live else record.ended,
         record.healthy,
         record.executor_id,
         "health-check-kills" if was_unhealthy else None,
+        docker_mb=record.resources.mem if record.is_live and record.in_docker else None,
     )
 
 

@@ -154,6 +154,11 @@ class TaskRecord(msgspec.Struct, frozen=True, kw_only=True, gc=False):
         return next((update.timestamp for update in self.statuses if update.state == "TASK_RUNNING"), None)
 
     @property
+    def has_later_start(self) -> bool:
+        """Whether `started` is too late: each result of a COMMAND health check replaces the status TASK_RUNNING."""
+        return any(update.state == "TASK_RUNNING" and update.healthy is not None for update in self.statuses)
+
+    @property
     def ended(self) -> float | None:
         """The time of its last state."""
         return self.statuses[-1].timestamp if self.statuses else None

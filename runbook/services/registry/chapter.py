@@ -151,6 +151,7 @@ class RegistryChapter(ChapterWithApps):
             until=lambda _: checks.answers(self.site, self.certificate),
             name="docker run registry",
             patience=30.0,
+            checks_all=False,
         )
 
     # 7.4

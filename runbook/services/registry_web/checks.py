@@ -19,6 +19,8 @@ FIRST_PAGE = 100
 
 SHOWN = 20
 """Maximum number of repositories in a message or table."""
+NEEDS_PAGES = "use a version from 0.1.0 on, which has pages, with `registry_web.variables: url` (section 8.3.1)"
+"""The hint for a web UI that works, and shows only its first page."""
 
 
 def lists_registry(site: Site, host: HostParameters) -> CheckOutcome:
@@ -55,7 +57,7 @@ def compare(listing: Listing, registry: Registry) -> CheckOutcome:
         messages.append(f"the web UI shows: {listing.text}")
     elif listing.complete and len(listed) >= FIRST_PAGE and not unknown:
         messages.append(f"this version lists only the first {FIRST_PAGE}")
-        hint = "use a version from 0.1.0 on, which has pages, with `registry_web.variables: url` (section 8.3.1)"
+        hint = NEEDS_PAGES
     return CheckOutcome(False, "; ".join(messages), _build_table(rows), hint)
 
 

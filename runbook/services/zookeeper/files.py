@@ -30,6 +30,7 @@ from runbook.services.zookeeper.config import pid_file, zoo_cfg_path
 from runbook.services.zookeeper.member import HostMember, entries, is_directory
 from runbook.services.zookeeper.process import UNIT_FILE
 from runbook.site import Site
+from runbook.steps.loaded import outdating_command
 from runbook.steps.services import started_at
 from runbook.views.findings import Finding
 
@@ -209,7 +210,8 @@ class MemberFiles:
         """
         for change in self.changes(allowed):
             name = posixpath.basename(change.path)
-            accept = "touch zoo.cfg and apply section 1.2" if change.waits else f"run `rm {started_with()}` there"
+            restart = f"run `{outdating_command('zookeeper', zoo_cfg_path(self.site))}` there, and apply section 1.2"
+            accept = restart if change.waits else f"run `rm {started_with()}` there"
             hint = (
                 f"undo the change if it is unwanted. To keep it, {accept}. To ignore this file from now on, "
                 f"set zookeeper.allowed_settings: [{name}]"

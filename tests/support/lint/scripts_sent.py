@@ -54,6 +54,7 @@ from runbook.hosts.ssh.state_directory import Upload, artifact_path
 from runbook.hosts.ssh.streams import KEEP_INPUT, TAKE_INPUT, with_input
 from runbook.hosts.ssh.sudo import SUDO_TEXT
 from runbook.hosts.ssh.uploads import placing
+from runbook.operations.additions import Addition, note_script
 from runbook.operations.backup import configuration as backup_configuration
 from runbook.operations.backup.data import directory as backup_data
 from runbook.operations.backup.data import layer, settling
@@ -456,6 +457,7 @@ def questions(site: Site) -> Mapping[str, Callable[[], str]]:
         "engine.hosts.Hosts.read.content": lambda: "cat -- /etc/x",
         "engine.hosts.Hosts.run_checked": ask(lambda hosts: Hosts.run_checked(hosts, ":")),
         "run.chapter.Chapter.run_command": lambda: ":",
+        "operations.additions._update_notes": lambda: note_script([Addition("/a b", "file", "remove it", "20")]),
         "operations.own_notebook.Runbook.rolling.is_healthy": lambda: ":",
         "engine.hosts.Hosts.run": lambda: ":",
         "engine.hosts.Hosts.run_own": lambda: ":",

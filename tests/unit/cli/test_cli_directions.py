@@ -60,7 +60,7 @@ def test_hints_name_nothing_that_the_user_may_lack() -> None:
     Path("site.yml").write_text("")
     assert "write `name` and `hosts`" in run("check site.yml")
     Path("a.json").write_text(json.dumps(APP))
-    run("export compose a.json --to new", 0)
+    run("export compose a.json --to new", 3)
     Path("new/decisions.yml").write_text("#" * (limits.LARGEST_FILE + 1))
     assert "app_files" not in run("export compose a.json --to new")
 
@@ -70,7 +70,7 @@ def test_a_key_with_a_tab_is_named_and_stops_no_export(name: str) -> None:
     Path(name).write_text(json.dumps([{**APP, "labels": {"k\tk": "v"}}, {**APP, "id": "b"}]))
     with pytest.raises(ParameterError, match=r"the key contains a tab .*\n  hint: remove the character"):
         Site.parse(f"{SITE.format('127.0.0.1')}app_files: [{name}]", Path("x.yml"))
-    assert "labels" in run(f"export kubernetes {name} --to new --details", 0)
+    assert "labels" in run(f"export kubernetes {name} --to new --details", 3)
     assert list(Path("new").rglob("b.yaml"))
 
 
@@ -94,6 +94,6 @@ def test_a_yaml_file_with_too_many_values_is_refused(start: str, value: str, mon
 @pytest.mark.parametrize("character", "\x1b\u202e\u2028\u2067")
 def test_no_control_character_reaches_the_terminal_or_a_page(character: str) -> None:
     Path("a.json").write_text(json.dumps({**APP, "constraints": [["hostname", "CLUSTER", f"left{character}right"]]}))
-    for text in (run("export kubernetes a.json --to new --details", 0), Path("new/report.html").read_text()):
+    for text in (run("export kubernetes a.json --to new --details", 3), Path("new/report.html").read_text()):
         assert "left" in text
         assert character not in text

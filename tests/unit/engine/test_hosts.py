@@ -817,17 +817,18 @@ def test_rolling_changes_one_host_at_a_time_in_order(fleet: Fleet, ensemble: Ens
         result = rolled(hosts, ensemble, order=lambda members: members[::-1])
     assert statuses(result) == everywhere(CHANGED)
     assert result.hosts == [*ALL]
-    assert ensemble.log == [
+    assert ensemble.log[:-2] == [
         *("before node3 0", "until node3 1", "before node2 1", "until node2 2"),
         *("until node3 2", "before node1 2", "until node1 3"),
     ]
+    assert sorted(ensemble.log[-2:]) == ["until node2 3", "until node3 3"]
 
 
 def test_rolling_needs_no_spare_quorum_for_a_host_without_changes(fleet: Fleet, ensemble: Ensemble) -> None:
     (fleet["node2"].home / "a.done").touch()
     with fleet.hosts() as hosts:
         assert statuses(rolled(hosts, ensemble)) == {"node1": [CHANGED], "node2": [OK], "node3": [CHANGED]}
-    assert [entry for entry in ensemble.log if "node2" in entry] == ["until node2 1"]
+    assert [entry for entry in ensemble.log if "node2" in entry] == ["until node2 1", "until node2 2"]
 
 
 def test_rolling_probes_again_before_each_host(fleet: Fleet, ensemble: Ensemble) -> None:
@@ -888,10 +889,10 @@ def test_rolling_changes_nothing_if_the_gate_is_refused(fleet: Fleet, ensemble: 
 
 
 @pytest.mark.parametrize("mode", [Mode.PLAN, Mode.VERIFY])
-def test_rolling_is_the_same_as_apply_in_other_modes(fleet: Fleet, ensemble: Ensemble, mode: Mode) -> None:
+def test_rolling_changes_nothing_in_other_modes(fleet: Fleet, ensemble: Ensemble, mode: Mode) -> None:
     with fleet.hosts(mode) as hosts:
         assert statuses(rolled(hosts, ensemble)) == everywhere(WOULD)
-    assert ensemble.log == []
+    assert sorted(ensemble.log) == [f"until {host} 0" for host in ALL if mode is Mode.VERIFY]
 
 
 def test_an_order_that_omits_hosts_is_refused(fleet: Fleet, ensemble: Ensemble) -> None:

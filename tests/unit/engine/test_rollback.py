@@ -462,6 +462,15 @@ def test_a_new_change_returns_to_the_process_that_runs_now(shop: Shop, is_known:
     assert [(shop.running(host), shop.path(host).read_text()) for host in shop.hosts] == [("new",) * 2, ("good",) * 2]
 
 
+def test_a_second_bad_value_after_a_kill_returns_to_the_good_one(shop: Shop) -> None:
+    with at(kill, event="check", name="node1 is back"), pytest.raises(Killed):
+        shop.roll("hangs")
+    shop.begin_anew()
+    with pytest.raises(ApplyFailed, match="node1: rolled back"):
+        shop.roll("exits")
+    assert (shop.running("node1"), shop.path("node1").read_text()) == ("good", "good")
+
+
 def test_no_mode_names_a_change_that_a_healthy_process_runs_with(shop: Shop) -> None:
     with at(kill, event="check", name="node1 is back"), pytest.raises(Killed):
         shop.roll("new")

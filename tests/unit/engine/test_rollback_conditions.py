@@ -243,7 +243,7 @@ def test_a_daemon_that_was_well_is_rolled_back_before_the_patience_ends(cluster:
 @pytest.mark.parametrize("cause", ["is unwell", "no rollback"])
 def test_a_daemon_without_a_way_back_gets_the_whole_patience(cluster: Cluster, cause: str) -> None:
     cluster.hosts = replace(cluster.hosts.only("node1"), rolls_back=cause != "no rollback")
-    answers = iter([False, True])
+    answers = iter([False, True, True])
     works = (lambda host: CheckOutcome(False, "no", final=True)) if cause == "is unwell" else cluster.works
     options = {"works": works, "patience": 600.0, "rollback_after": lambda: 0.0}
     assert cluster.roll(cluster.steps("new"), until=lambda host: CheckOutcome(next(answers), ""), **options).changed

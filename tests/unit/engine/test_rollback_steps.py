@@ -89,7 +89,7 @@ class Host:
     def read_state_file(self):
         pass
 
-    def remember_health(self, is_healthy):
+    def remember_health(self, is_healthy, **_):
         self.was_well = is_healthy
 
     def run_script(self, script, label):

@@ -40,7 +40,7 @@ def test_a_login_does_not_count_against_the_deadline_of_any_script_that_waits_fo
 
 def test_a_login_does_not_blur_the_reading_of_a_clock(fleet):
     with fleet.hosts() as hosts:
-        output = hosts.run(probes.timed("true"))["node1"]
+        output = hosts.run(probes.timed("true"), read_only=True)["node1"]
         logged_in_since = time.monotonic() - hosts.session("node1").logged_in_at
     least, most = probes.ahead(output)
     assert least <= 0 <= most <= logged_in_since

@@ -49,10 +49,10 @@ def report() -> dict[str, Any]:
 def test_an_export_is_decided_and_repeated() -> None:
     apps = [docker("/web", acceptedResourceRoles=["public"]), {"id": "/job", "cmd": "x"}, docker("/old")]
     first = export(apps)
-    assert (first.exit_code, first.output.split()[:2]) == (0, ["app", "status"])
+    assert (first.exit_code, first.output.split()[:2]) == (3, ["app", "status"])
     assert "2 of 3 apps written; ready: 1, needs a decision: 2" in first.output
     before = tree()
-    assert (export(apps).exit_code, tree()) == (0, before)
+    assert (export(apps).exit_code, tree()) == (3, before)
 
     text = (
         Path("out/decisions.yml").read_text().replace("#base_image", "base_image").replace("#namespace:", "namespace:")
@@ -171,7 +171,7 @@ def test_a_backup_is_a_source() -> None:
         backup = writer.finish()
     for source in ("store", str(backup.directory)):
         result = command("compose", source, "--to", "out")
-        assert result.exit_code == 0
+        assert result.exit_code == 3
         assert "not in the backup: the pod /c" in result.output
         assert "podcast" not in result.output
         assert report()["/a/db"]["data"][0]["hosts"] == ["192.0.2.7"]

@@ -41,7 +41,8 @@ def attempt(app: Any, own: str = "", general: str = "", target: str = "kubernete
 def export(app: Any, own: str = "", general: str = "", target: str = "kubernetes") -> set[str]:
     """Return the causes of the open remarks."""
     result = attempt(app, own, general, target)
-    assert result.exit_code == 0, result.output
+    is_open = any(item["status"] in ("needs a decision", "blocked") for item in reported())
+    assert result.exit_code == 3 * is_open, result.output
     return {remark["cause"] for item in reported() for remark in item["remarks"] if remark.get("open")}
 
 

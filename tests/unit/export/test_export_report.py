@@ -30,7 +30,7 @@ def export(apps: Any, decisions: str = "", *options: str, target: str = "kuberne
     if decisions:
         Path("out/decisions.yml").write_text(decisions)
     result = CliRunner().invoke(main, ["export", target, "apps.json", "--to", "out", *options], catch_exceptions=False)
-    assert result.exit_code == 0, result.output
+    assert result.exit_code in (0, 3), result.output  # test_export_repairs.py checks which
     return result.output
 
 

@@ -1,8 +1,10 @@
 """The operation `app` with a Marathon on the loopback. The secret files on hosts are in tests/lab/test_one_app.py."""
 
 import json
+import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +16,9 @@ from runbook.engine.choices import Choices
 from runbook.engine.results import ApplyResult
 from runbook.errors import CheckFailed, GateRefused, ParameterError, StepFailed
 from runbook.records import journal
-from runbook.services.marathon.apps import own_apps
+from runbook.services.marathon.apps import own_apps, staying_up, watch
+from runbook.services.marathon.client import Marathon
+from runbook.services.mesos.model import ClusterState
 from tests.support.doubles.marathon import FakeMarathon, marathon_site, parameters
 from tests.support.samples.capacity import capacity_of
 from tests.support.samples.marathon_answers import VERSION, fail_task, in_11
@@ -65,6 +69,7 @@ def web(working_directory: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[On
     slaves = capacity_of({"slaves": [{"id": "S", "hostname": "127.0.0.1", "resources": {}}], "frameworks": []})
     monkeypatch.setattr(tenacity, "stop_after_delay", lambda _: tenacity.stop_after_attempt(1))
     monkeypatch.setattr("runbook.services.marathon.apps.data.find_task_data", lambda *_: {})
+    monkeypatch.setattr(staying_up, "leader_state", lambda _: ClusterState.of({}))
     monkeypatch.setattr("runbook.operations.app.steps.slaves_of", lambda site: slaves)
     monkeypatch.setattr(
         "runbook.operations.app.chapter.remove_unused_secrets", lambda hosts, *_: ApplyResult("", hosts.mode, ())
@@ -94,7 +99,7 @@ def fail_while_watched(web: OneApp, monkeypatch: pytest.MonkeyPatch, **failure: 
         fail_task(web.fake.apps["/web"], **failure)
         read()
 
-    monkeypatch.setattr(own_apps, "poll", read_twice)
+    monkeypatch.setattr(watch, "poll", read_twice)
 
 
 @pytest.mark.parametrize("replaced", [False, True])
@@ -104,7 +109,7 @@ def test_a_task_that_ends_after_its_deployment_fails_the_run(
 ) -> None:
     web.has({**WEB, "cmd": "serve 1"}, WEB)
     fail_while_watched(web, monkeypatch, replaced=replaced)
-    with pytest.raises(CheckFailed, match=r"(?s)the new tasks of /web fail after their start.*status 127"):
+    with pytest.raises(CheckFailed, match=r"(?s)the new tasks of /web end after their start.*status 127"):
         web.open(action, {"web": {**WEB, "cmd": "sevre"}}, approve_all=True).change()
 
 
@@ -114,9 +119,40 @@ def test_a_rerun_between_two_failures_fails_too(web: OneApp, monkeypatch: pytest
     fail_task(web.fake.apps["/web"], replaced=True, taskId="web.0")
     fail_while_watched(web, monkeypatch)
     version = {"version": "2016-05-01T00:00:00.000Z"} if action == "revert" else {}
-    with pytest.raises(CheckFailed, match="the new tasks of /web fail after their start"):
+    with pytest.raises(CheckFailed, match="the new tasks of /web end after their start"):
         web.open(action, {"web": WEB}, **version).change()
     assert [step["status"] for step in web.recorded("step")] == ["ok"]
+
+
+@pytest.mark.parametrize(("state", "holds"), [("TASK_FINISHED", False), ("TASK_KILLED", True)])
+def test_mesos_tells_whether_a_replaced_task_has_died(web: OneApp, monkeypatch, state: str, holds: bool) -> None:
+    name, now = "web.0c1d2e3f-1111-11e6-8888-0242ac110002", time.time()
+    statuses = [{"state": "TASK_RUNNING", "timestamp": now - 8}, {"state": state, "timestamp": now}]
+    ended = {"id": name, "slave_id": "S", "state": state, "statuses": statuses}
+    cluster = ClusterState.of({"frameworks": [{"id": "F", "completed_tasks": [ended]}]})
+
+    def read_two_tasks(read: Callable[[], bool], *, seconds: float, **_: object) -> None:
+        assert seconds == 20
+        times = dict.fromkeys(("stagedAt", "startedAt"), datetime.now(UTC).isoformat())
+        for task in (name, "web.next"):
+            web.fake.apps["/web"]["tasks"][0] |= {"id": task, **times}
+            read()
+
+    web.has(WEB)
+    monkeypatch.setattr(watch, "poll", read_two_tasks)
+    monkeypatch.setattr(staying_up, "leader_state", lambda _: cluster)
+    site = web.open("deploy", {"web": WEB}).site
+    with Marathon.of(site) as marathon:
+        outcome = watch.watch_apps(site, marathon, {"/web"})
+    assert outcome.holds == holds
+    assert ("watched them for 20 s" if holds else "/web: a task ended with status 0 after 8 s") in outcome.text
+
+
+def test_a_revert_does_not_carry_an_unfinished_scaling_to_an_earlier_release(web: OneApp) -> None:
+    web.has({**WEB, "cmd": "serve 1"}, WEB, {**WEB, "instances": 2})
+    web.fake.apps["/web"]["deployments"] = [{"id": "d1"}]
+    with pytest.raises(StepFailed, match="an unfinished scaling from 1 to 2"):
+        web.open("revert", {"web": WEB}, approve_all=True).change()
 
 
 def test_a_task_that_is_lost_with_its_host_does_not_count(web: OneApp, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -135,7 +171,7 @@ def test_a_task_that_is_replaced_without_a_failure_does_not_count(web: OneApp, m
 
     web.has(WEB)
     fail_task(web.fake.apps["/web"], replaced=True)
-    monkeypatch.setattr(own_apps, "poll", read_without_and_with_it)
+    monkeypatch.setattr(watch, "poll", read_without_and_with_it)
     web.open("deploy", {"web": WEB}).change()
     last = web.recorded("check")[-1]
     assert (last["name"], last["holds"]) == ("the new tasks keep running", True)
@@ -154,7 +190,7 @@ def test_an_app_that_is_deleted_while_watched_fails_the_run(web: OneApp, monkeyp
         del web.fake.apps["/web"]
         read()
 
-    monkeypatch.setattr(own_apps, "poll", read_without_the_app)
+    monkeypatch.setattr(watch, "poll", read_without_the_app)
     with pytest.raises(CheckFailed, match="Marathon no longer lists /web"):
         web.open("deploy", {"web": WEB}).change()
 
@@ -184,7 +220,7 @@ def test_a_failure_of_the_former_definition_or_of_long_ago_does_not_count(
         read()
 
     web.has(WEB)
-    monkeypatch.setattr(own_apps, "poll", read_without_a_task)
+    monkeypatch.setattr(watch, "poll", read_without_a_task)
     web.open("deploy", {"web": {**WEB, "cmd": "serve 3"}}, approve_all=True).change()
     last = web.recorded("check")[-1]
     assert (last["name"], last["holds"]) == ("the new tasks keep running", True)

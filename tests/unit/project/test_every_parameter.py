@@ -375,6 +375,7 @@ CASES: dict[str, Case] = {
     **of_steps("syslog", config="/etc/rsyslog.d/other.conf", log_dir="/var/log/other", programs=["marathon"]),
     **of_steps("marathon", artifact="other", package="other", version="1.1.7-1", http_port=8081, **OWN),
     **of_steps("marathon", zk_path="/other", libprocess_port=9190, zk_digest=FIRST),
+    "marathon.watch_seconds": Case(5, of_site(lambda site: site.marathon.watch_seconds)),  # test_app_operation.py
     "marathon.disposable_volumes": Case(
         ["/web:/cache"], of_site(lambda site: site.marathon.disposable_volumes)
     ),  # test_task_data.py

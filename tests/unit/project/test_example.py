@@ -30,9 +30,9 @@ def copy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return directory
 
 
-def run(*arguments: str | Path) -> str:
+def run(*arguments: str | Path, status: int = 0) -> str:
     result = CliRunner().invoke(cli.main, [*map(str, arguments)], catch_exceptions=False)
-    assert result.exit_code == 0, result.output
+    assert result.exit_code == status, result.output
     return result.output
 
 
@@ -128,6 +128,6 @@ def test_working_directory_has_the_paths_of_the_default_lab(tmp_path: Path) -> N
 
 @pytest.mark.parametrize("target", ["kubernetes", "compose"])
 def test_example_app_is_exported(tmp_path: Path, target: str) -> None:
-    printed = run("export", target, ROOT / "examples/web.json", "--to", tmp_path / "export")
+    printed = run("export", target, ROOT / "examples/web.json", "--to", tmp_path / "export", status=3)
     assert "needs a decision" in printed
     assert "nginx:1.27" in (tmp_path / "export/apps/web.yaml").read_text(encoding="utf-8")

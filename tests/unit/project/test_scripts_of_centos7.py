@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from runbook._util.pipes import pipeline
+from runbook.operations.additions import Undeclared
 from tests.support.hosts.local import SHELLS
 from tests.support.lint.centos7 import RULES, TABLE, ScriptError, commands, plain_pipes, violations
 from tests.support.lint.scripts_sent import (
@@ -50,7 +51,7 @@ def test_every_kind_of_step_is_checked(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in SECRETS:
         monkeypatch.setenv(name, f"the:secret-of-{name}")
     steps = [step for changes in VARIANTS.values() for step in steps_of(site(*changes))]
-    assert kinds() == {type(step) for step in (*steps, *saved_steps(), RESTORED_FILE)}
+    assert kinds() - {Undeclared} == {type(step) for step in (*steps, *saved_steps(), RESTORED_FILE)}  # it only reports
 
 
 def test_every_read_only_script_is_checked() -> None:
@@ -65,7 +66,7 @@ def test_only_the_core_creates_pieces() -> None:
         "engine.applying.script_runner.ScriptRunner.send_script",
         "engine.applying.step_run.StepRun.begin_change",
         "engine.applying.step_run.StepRun.probe",
-        "engine.hosts.Hosts.run.run_on",
+        "engine.hosts.Hosts._execute.run_on",
         "hosts.ssh.full_disks._measure_free_space",
         "hosts.ssh.relay._run_script",
         "hosts.ssh.session.SshSession._compute_sha256",

@@ -8,9 +8,10 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 from msgspec.structs import replace
 
-from runbook.cli import reading
+from runbook.cli import main, reading
 from runbook.engine.modes import Mode
 from runbook.errors import RecordError, install_hint
 from runbook.records import closing, crate, files, index, listing, pruning, query, record, terminal
@@ -168,6 +169,22 @@ def test_show_has_everything_or_a_selection(tmp_path: Path) -> None:
 def test_commands_accept_a_record(outputs: Path) -> None:
     done = invoke("show", outputs / "20261100T000000Z-practice-000000", "--changed")
     assert "1.1 Start ● changed" in done.stdout
+
+
+@pytest.mark.parametrize("name", ["journal.jsonl", "record.json"])
+def test_a_modified_record_is_not_presented_as_true(tmp_path: Path, name: str) -> None:
+    directory = small(tmp_path)
+    closing.close(directory)
+    commands = [("show", directory), ("list", tmp_path, "--changed"), ("diff", directory, directory)]
+
+    def run_all() -> list[tuple[int, bool]]:
+        results = (CliRunner().invoke(main, ["record", *map(str, words)]) for words in commands)
+        return [(result.exit_code, "was modified" in result.output) for result in results]
+
+    assert run_all() == [(0, False)] * 3
+    (directory / name).chmod(0o600)
+    (directory / name).write_text((directory / name).read_text().replace("node1", "node7"))
+    assert run_all() == [(1, True)] * 3
 
 
 def test_records_do_not_control_the_terminal(tmp_path: Path) -> None:

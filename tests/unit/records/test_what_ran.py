@@ -9,6 +9,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -18,7 +19,7 @@ from click.testing import CliRunner
 from runbook import Chapter, cli, section
 from runbook._util.hashing import sha256
 from runbook.engine.change import Change
-from runbook.errors import ApplyFailed, LockHeld, ParameterError, RecordError
+from runbook.errors import ApplyFailed, ChapterFailed, LockHeld, ParameterError, RecordError, StepFailed
 from runbook.hosts.executions.execution import ExecutionStage
 from runbook.hosts.ssh.streams import write_stream
 from runbook.records import host_history, journal, record
@@ -197,7 +198,8 @@ def test_results_without_room_are_printed_with_each_cause_of_skipping_once(opene
 def test_a_script_for_a_host_that_does_not_answer_is_not_said_to_be_sent(opened, fleet) -> None:
     fleet["node2"].stop()
     chapter = opened()
-    assert list(chapter.run_command("true").frame["status"]) == ["0", "no answer"]
+    with pytest.raises(StepFailed, match="node2: command `true`"):
+        chapter.run_command("true")
     assert [item.verdict for item in executions(chapter)] == ["exit status 0", "not run"]
 
 
@@ -288,7 +290,7 @@ def test_no_planted_secret_is_anywhere_in_the_record(opened, fleet) -> None:
 def test_an_own_command_groups_equal_answers_and_is_named_in_the_summary(opened) -> None:
     chapter = opened()
     assert chapter.run_command("echo same").frame.values.tolist() == [["node1, node2", "0", "same", 0]]
-    table = chapter.run_command('echo "${HOME##*/}"; exit 3', ["node2", "docker"])
+    table = chapter.run_command('echo "${HOME##*/}"; exit 3', ["node2", "docker"], read_only=True)
     assert table.frame.values.tolist() == [["node1", "3", "node1", 3], ["node2", "3", "node2", 3]]
     summary = chapter.finish()
 
@@ -301,6 +303,31 @@ def test_an_own_command_groups_equal_answers_and_is_named_in_the_summary(opened)
     ]
     assert "<code>echo same</code>" in (chapter.directory / "report.html").read_text()
     assert verify(chapter.directory).ok
+
+
+def test_a_changing_command_that_fails_stops_the_run(opened) -> None:
+    chapter = opened()
+    with pytest.raises(StepFailed, match=r"node1: command `cp missing copy`: .*No such file"):
+        chapter.run_command("cp missing copy")
+    with pytest.raises(ChapterFailed):
+        chapter.finish()
+
+
+def test_a_failed_command_whose_output_nobody_reads_fails_the_run(opened) -> None:
+    chapter = opened()
+    chapter.hosts().run("exit 3")
+    with pytest.raises(ChapterFailed, match="exit 3"):
+        chapter.finish()
+
+
+@pytest.mark.parametrize("is_probe", [False, True])
+def test_code_in_own_changes_no_host_in_a_plan(opened, fleet, is_probe) -> None:
+    chapter, module = opened("plan"), {"__name__": "runbook.own.tools"}
+    exec("def clean(chapter): return chapter.hosts().run('touch ~/mark')", module)
+    clean = partial(module["clean"], chapter)
+    with pytest.raises(ChapterMisused, match="read_only=True"):
+        chapter.check("it is clean", clean) if is_probe else clean()
+    assert not (fleet["node1"].home / "mark").exists()
 
 
 @pytest.mark.parametrize("mode", ["plan", "verify"])

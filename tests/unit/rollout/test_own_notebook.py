@@ -87,6 +87,25 @@ def test_papermill_applies_its_own_plan(shop):
     assert "Ticket 4711 asks for this." in (applied / "20_shop.ipynb").read_text()
 
 
+def test_what_a_notebook_has_added_is_drift_once_it_no_longer_declares_it(shop):
+    assert papermill(shop, "apply", approve="wipe-cache")[0] == 0, shop.log.read_text()
+    write_notebook(shop, steps="")
+
+    assert run(shop, *COMMANDS["runbook"]("verify"))[0] == 3
+    assert "no longer declares it" in shop.log.read_text()
+    (shop.home / "motd").unlink()
+    assert papermill(shop, "apply")[0] == 0
+    (shop.home / "motd").write_text("someone else's")
+    assert papermill(shop, "verify")[0] == 0
+
+
+def test_until_is_checked_although_nothing_changes(shop):
+    write_notebook(shop, steps='run.rolling([Command("noop", "true", "true")], until="test -e healthy", patience=0)')
+
+    assert papermill(shop, "apply")[0] == 1
+    assert "`test -e healthy` fails" in shop.log.read_text()
+
+
 def test_the_terminal_applies_a_plan_of_papermill(shop):
     _, plan = papermill(shop, "plan", greeting="hi")
 

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from runbook._util.concurrency import poll
 from runbook.steps import Command, CommandService, services
 from tests.support.hosts.local import LocalHost
 
@@ -81,6 +82,29 @@ def test_a_daemon_is_started_restarted_for_a_newer_file_and_stopped(
     stopped = host.apply(daemon(RUNS, running=False))
     assert stopped is not None
     assert stopped.summary == "stop"
+
+
+@pytest.mark.parametrize("watches_directory", [False, True])
+def test_a_file_is_in_force_if_the_running_process_has_loaded_its_content(
+    host: LocalHost, tree: Path, daemon: Daemon, watches_directory: bool
+) -> None:
+    def write(text: str) -> None:
+        (tree / "new").write_text(text)
+        (tree / "new").rename(tree / "zoo.cfg")
+
+    write("a")
+    step = daemon(RUNS, restart_if_newer=(str(tree if watches_directory else tree / "zoo.cfg"),))
+    host.apply(step)
+    write("b")
+    assert host.plan(step) is not None
+    write("a")
+    assert host.plan(step) is None
+    write("b")
+    for words in (step.stop, step.start):  # a person restarts it, and then puts the former content back
+        subprocess.run(words, check=True, capture_output=True)
+    poll(lambda: host.plan(step) is None, seconds=5, interval=0.05)
+    write("a")
+    assert host.plan(step) is not None
 
 
 def test_a_daemon_runs_in_its_own_directory_and_locale(

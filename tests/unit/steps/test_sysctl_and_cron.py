@@ -10,7 +10,7 @@ import pytest
 from runbook import Cron, File, Service, StepFailed, Sysctl
 from runbook.engine.undo.prediction import limit_of_rollback
 from runbook.hosts.facts.system import ProgramPath
-from runbook.hosts.facts.users import UserName
+from runbook.hosts.facts.users import HomeDirectory, UserName
 from runbook.steps import sysctl
 from tests.support.hosts.local import MINE, LocalHost
 from tests.support.models.host import ModelHost
@@ -137,18 +137,44 @@ def test_the_plan_of_a_restart_names_the_parameter_that_its_rollback_leaves() ->
 
 def with_cron() -> ModelHost:
     host = ModelHost().unit("crond", active="active")
-    host.given |= {ProgramPath: "/usr/sbin/crond", UserName: "root"}
+    host.given |= {ProgramPath: "/usr/sbin/crond", UserName: "root", HomeDirectory: "/root"}
     return host
 
 
-@pytest.mark.parametrize(
-    ("command", "written"), [("date +%F%n\n", r"date +\%F\%n"), (r"date +\%F", r"date +\%F"), (r"a \\%", r"a \\\%")]
-)
+@pytest.mark.parametrize(("command", "written"), [("date +%F%n\n", r"date +\%F\%n"), (r"date +\%F", r"date +\%F")])
 def test_a_job_is_one_line_in_which_percent_is_escaped(command: str, written: str) -> None:
     change = Cron("day", "0\t3 * * *", command).plan_on(with_cron().facts(), frozenset())
     assert change is not None
     assert "+++ /etc/cron.d/runbook-day\n" in change.diff
     assert change.additions[-1] == f"0 3 * * * root {written}"
+
+
+@pytest.mark.parametrize("command", [r"echo 'x\%y'", r'echo "x\%y"', r"echo 'two\\back'"])
+def test_a_backslash_that_cron_may_drop_is_refused(command: str) -> None:
+    with pytest.raises(ValueError, match="cron may drop a backslash"):
+        Cron("day", "@daily", command)
+
+
+def test_a_job_needs_the_home_of_its_user() -> None:
+    job, host = Cron("day", "@daily", "true", user="zookeeper"), with_cron()
+    host.given |= {UserName: "zookeeper", HomeDirectory: "/home/zookeeper"}
+    assert "its home /home/zookeeper does not exist" in summary_of(job, host)
+    assert summary_of(job, host.mkdir("/home/zookeeper")) == "create"
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "interfaces", "gate"),
+    [
+        ("net.ipv4.ip_forward", 0, "docker0: 0", "change-setting"),
+        ("net.ipv4.conf.all.forwarding", 0, "docker0: 0", "change-setting"),
+        ("net.ipv4.ip_forward", 0, "eth0: 0", None),
+        ("net.ipv4.ip_local_port_range", "1024 1100", "", "change-setting"),
+        ("net.ipv4.ip_local_port_range", "1024 65000", "", None),
+    ],
+)
+def test_a_value_that_status_would_report_needs_a_gate(name, value, interfaces, gate) -> None:
+    host = ModelHost().write(f"/proc/sys/{name.replace('.', '/')}", "1\n").write("/proc/net/dev", interfaces)
+    assert host.plan(Sysctl(name, value)).gate == gate
 
 
 def test_a_job_needs_its_user_and_a_running_cron_but_its_removal_does_not() -> None:

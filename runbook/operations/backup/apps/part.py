@@ -41,7 +41,7 @@ from runbook.places.volumes import list_volumes
 from runbook.secrets import mask
 from runbook.services.marathon.apps.completeness import is_complete, with_known_health
 from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp
-from runbook.services.marathon.apps.own_apps import NAMED, check_tasks_last, dependency_runs, may_be_dying
+from runbook.services.marathon.apps.own_apps import NAMED, check_tasks_last, dependency_runs
 from runbook.services.marathon.apps.shared_data import DataWriters
 from runbook.services.marathon.apps.steps import require_secret_files
 from runbook.services.marathon.client import Json, Marathon
@@ -269,8 +269,9 @@ class AppDefinitions(RestorablePart):
         """Watch the tasks of the restored apps, and of the selected ones that have just lost one."""
         saved = backup.json(ENTRY)["apps"]
         names = {name for name in self.selection.apps or saved if saved[name]["ran"]} - {self._mysql_app_id}
-        listed = (app for app in listed_apps(Cluster(self.site)) if app["id"] in names)
-        check_tasks_last(self.site, [app for app in listed if f"app {app['id']}" in restored or may_be_dying(app)])
+        listed = [app for app in listed_apps(Cluster(self.site)) if app["id"] in names]
+        changed = [{"id": name} for name in names if f"app {name}" in restored]  # one may have been deleted since
+        check_tasks_last(self.site, changed, listed)
 
     def _restore_app(
         self, planner: AppPlanner, images: AppImages, item: AppRestore, saved: Mapping[str, SavedApp]

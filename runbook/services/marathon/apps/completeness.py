@@ -3,12 +3,10 @@
 from collections.abc import Callable, Collection
 
 from runbook._util.concurrency import poll
-from runbook.services.marathon.model import AnyApp, MarathonApp, seconds
+from runbook.services.marathon.model import AnyApp, MarathonApp
 
 LONGEST_WAIT = 120.0
 """The most seconds to wait for the next health check."""
-SHORT_LIFE = 300.0
-"""The most seconds that the tasks of an app run, if it keeps dying."""
 
 
 def is_complete(app: AnyApp) -> bool:
@@ -43,12 +41,6 @@ def app_state(app: AnyApp) -> str:
     if app.unhealthy:
         return "unhealthy"
     return "running" if is_complete(app) else "health unknown"
-
-
-def has_just_failed(app: AnyApp, now: float) -> bool:
-    """Return whether a task of a listed app has failed so recently that the app may keep dying."""
-    failure = MarathonApp.of(app).raw.get("lastTaskFailure") or {}
-    return now - (seconds(failure.get("timestamp")) or 0.0) <= 2 * SHORT_LIFE
 
 
 def task_counts(app: AnyApp) -> str:

@@ -489,11 +489,11 @@ class AbsentApp(NamedAppStep[App | None]):
     def plan(self, state: App | None) -> Change | None:
         if state is None:
             return None
-        tasks = named_tasks(state["tasks"], self.site)
-        consequence = f"delete {self.name} and end its {plural(len(tasks), 'task')}"
+        # Not its tasks: in a crash loop they come and go, so no approval would still hold at the apply.
+        consequence = f"delete {self.name} and end its {plural(state['instances'], 'task')}"
         if self.force and state["deployments"]:
             consequence += f"; cancel its deployment {', '.join(item['id'] for item in state['deployments'])}"
-        return self.guarded(replace(self.foreseen(), gate=DELETE, consequence=consequence, evidence=tasks), state)
+        return self.guarded(replace(self.foreseen(), gate=DELETE, consequence=consequence), state)
 
     def transition(self, current: App) -> AppTransition:
         return AppTransition(current, None)

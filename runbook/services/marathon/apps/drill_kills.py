@@ -22,10 +22,15 @@ def note_kill(task: str) -> str:
     return f'mkdir -p -m 700 {directory} && echo "$(date +%s)" {quote(task)} >> {quote(KILLS)} || true\n'
 
 
-def was_ended_by_restart(host: HostFacts, task: TaskRecord) -> bool:
-    """Return whether a task ended just after the runbook's last restart of Docker; False without a state file."""
+def find_last_restart(host: HostFacts) -> float:
+    """Return the time of the runbook's last restart of Docker on a host; 0 without a state file."""
     state_file = host[FileText(RESTARTED)]
-    return isinstance(state_file, Found) and 0 <= (task.ended or 0.0) - state_file.value.modified <= DELAY
+    return state_file.value.modified if isinstance(state_file, Found) else 0.0
+
+
+def was_ended_by_restart(host: HostFacts, task: TaskRecord) -> bool:
+    """Return whether a task ended just after the runbook's last restart of Docker."""
+    return 0 <= (task.ended or 0.0) - find_last_restart(host) <= DELAY
 
 
 def was_killed_by_drill(host: HostFacts, task: TaskRecord) -> bool:

@@ -4,14 +4,13 @@ One listing shows which apps differ. Only those are read again, just before they
 of its own, so that its gate, its result and its failure concern that app alone.
 """
 
-import time
 from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 
-from runbook._util.concurrency import poll
 from runbook._util.wording import first, plural
+from runbook.cluster.causes import ExaminedCluster
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome, Precondition, check
 from runbook.engine.hosts import Hosts
@@ -22,7 +21,6 @@ from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, 
 from runbook.secrets import reveal
 from runbook.services.marathon.apps.completeness import (
     app_state,
-    has_just_failed,
     is_complete,
     is_rolled_out,
     task_counts,
@@ -30,19 +28,19 @@ from runbook.services.marathon.apps.completeness import (
 )
 from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.apps.deployments import DeployedApp, only_scales
-from runbook.services.marathon.apps.diagnose import explain_app
 from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.apps.listing import AppListing
 from runbook.services.marathon.apps.next_start import require_image_at_start
-from runbook.services.marathon.apps.recovery import GONE
 from runbook.services.marathon.apps.replacing import record_start, with_deployments
 from runbook.services.marathon.apps.room import Room
 from runbook.services.marathon.apps.shared_data import DataWriters
+from runbook.services.marathon.apps.staying_up import describe_death, find_dying_apps
 from runbook.services.marathon.apps.steps import list_outdated_tasks, remove_unused_secrets, write_secret_files
 from runbook.services.marathon.apps.validity import require_free_id
+from runbook.services.marathon.apps.watch import list_unproven, watch_apps
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.definitions import TASKS, App, AppDifference, app_of
-from runbook.services.marathon.model import MarathonApp, seconds
+from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import apps_table
 from runbook.site import Site
@@ -51,8 +49,6 @@ from runbook.steps import api
 
 NAMED = 20
 """Maximum number of apps that a line names."""
-WATCH = 3.0
-"""Seconds for which the tasks of an app without health checks are watched."""
 _OF_ONE_APP = (ApplyFailed, CheckFailed, GateRefused, ServiceError, StepFailed)
 """Errors after which other apps continue. A lost lock, or a journal that cannot be written, ends all."""
 
@@ -172,13 +168,14 @@ class AppRollout:
         self._results: list[StepResult] = []
         self._writers = DataWriters.of_rollout(site, listing)
         self._errors: dict[str, RunbookError] = {}
-        self._unproven: list[App] = []  # the apps that were deployed, or that may run only between two failures
+        self._deployed: list[App] = []
+        self._unchanged: list[App] = []  # in an apply, as they were listed
         self._stopped: set[str] = set()  # the apps that failed or were refused, and those that depend on them
 
     def execute(self, name: str) -> ApplyResult:
         """Plan, apply or verify each app, and return the recorded results under `name`.
 
-        Verify mode also checks that the apps run. An apply raises CheckFailed if new tasks fail after their start.
+        Verify mode also checks that the apps run. An apply raises CheckFailed if new tasks end after their start.
         An app that fails, or whose gate is refused, stops those that depend on it; the others continue. Afterwards
         ApplyFailed is raised, or GateRefused if only gates were refused. In apply mode, ServiceError is raised at once
         if Marathon does not answer.
@@ -191,7 +188,7 @@ class AppRollout:
             self._check_instances()
         if self._errors:
             raise self._combine_errors(result)
-        check_tasks_last(self._site, self._unproven)
+        check_tasks_last(self._site, self._deployed, self._unchanged)
         return result
 
     def _run_or_skip(self, step: OwnApp) -> None:
@@ -225,20 +222,19 @@ class AppRollout:
             current = self._listing.by_id().get(step.name)
         if current and list_secret_files(step.app):
             step = replace(step, outdated=list_outdated_tasks(self._hosts, current, written))
-        result = self._run_step(step, has_failed=current is not None and may_be_dying(current))
+        result = self._run_step(step)
         self._results += result
         has_files = list_secret_files(step.app) or (current and list_secret_files(current))
         if has_files and not (result.failed or result.having(Status.SKIPPED)):
             self._results += remove_unused_secrets(self._hosts, step.name, step.app)
 
-    def _run_step(self, step: OwnApp, *, has_failed: bool) -> ApplyResult:
+    def _run_step(self, step: OwnApp) -> ApplyResult:
         """Apply the step if the mode is apply and the app needs work; otherwise only compare with the listing."""
         if self._mode is Mode.APPLY and not NamedHosts.in_force():  # which skips the step
-            needs_work = self._needs_work(step)
-            if needs_work or has_failed:
-                self._unproven.append(step.app)
-            if needs_work:
+            if self._needs_work(step):
+                self._deployed.append(step.app)
                 return step.run(self._mode, self._hosts.approval)
+            self._unchanged.append(self._listing.by_id()[step.name])
         step = replace(step, writers=self._writers)
         # An apply that has nothing to change or to wait for records what `verify` would.
         return api.run(step, self._listing, Mode.PLAN if self._mode is Mode.PLAN else Mode.VERIFY, self._hosts.approval)
@@ -260,8 +256,8 @@ class AppRollout:
                 return self._select_own_apps(listing)
 
         def probe() -> CheckOutcome:
-            return self._judge_instances(
-                with_known_health(unused_first_reading.pop(), read) if unused_first_reading else read()
+            return judge_running(
+                self._site, with_known_health(unused_first_reading.pop(), read) if unused_first_reading else read()
             )
 
         if unused_first_reading[0]:
@@ -270,14 +266,6 @@ class AppRollout:
     def _select_own_apps(self, listing: AppListing) -> list[App]:
         listed = listing.by_id()
         return [listed[step.name] for step in self._steps if step.name in listed]
-
-    def _judge_instances(self, apps: Sequence[App]) -> CheckOutcome:
-        """Check that each app is rolled out, or lacks only a restart of outdated tasks, which its step has reported."""
-        if incomplete := [app for app in apps if not (is_rolled_out(app) or _is_only_drift(app))]:
-            hint = "run in mode apply: it waits for the instances, and explains what keeps them from running"
-            return CheckOutcome(False, _describe_counts(incomplete), apps_table(incomplete), hint)
-        instances = sum(app["instances"] for app in apps)
-        return CheckOutcome(True, f"{plural(len(apps), 'app')} with {plural(instances, 'instance')}")
 
     def _combine_errors(self, result: ApplyResult) -> ApplyFailed | GateRefused:
         """Return one error that lists `_errors` and the skipped apps: GateRefused if all are that, else ApplyFailed."""
@@ -290,67 +278,30 @@ class AppRollout:
         )
 
 
-def check_tasks_last(site: Site, definitions: Iterable[App]) -> None:
-    """Watch those of these apps that have tasks but no health check, and record the check. Raises CheckFailed.
+def check_tasks_last(site: Site, changed: Iterable[App], unchanged: Collection[App] = ()) -> None:
+    """Watch the tasks of the `changed` apps together for `marathon.watch_seconds`, and record the check.
 
-    Mesos 0.28 reports a task as running once its process has started, even if the command then ends at once. For an app
-    without health checks, Marathon 1.1.1 ends the deployment at that report.
+    Of the `unchanged` ones, listed with their tasks, it adds those that have just lost one: they may run only between
+    two deaths. Raises CheckFailed, ServiceError.
     """
-    names = {app_id(app["id"]) for app in definitions if app.get("instances") != 0 and not app.get("healthChecks")}
-
-    def probe() -> CheckOutcome:
-        with Marathon.of(site) as marathon:
-            dying, missing = _watch_apps(marathon, names)
-            if missing:
-                text = f"Marathon no longer lists {', '.join(missing)}"
-                return CheckOutcome(
-                    False, text, hint="find out who has deleted it, then repeat this command", final=True
-                )
-            if not dying:
-                return CheckOutcome(True, f"no app has lost a task to a failure within {WATCH:.0f} s")
-            causes = "\n".join(str(explain_app(marathon, name)) for name in dying)
-        text = f"the new tasks of {', '.join(dying)} fail after their start\n{causes}"
-        hint = "Marathon keeps restarting them: correct the app, or revert or retire it with `runbook operate app`"
-        return CheckOutcome(False, text, hint=hint, final=True)
-
+    names = {app_id(app["id"]) for app in changed if app.get("instances") != 0} | list_unproven(site, unchanged)
     if names:
-        check("the new tasks keep running", probe)
+        with Marathon.of(site) as marathon:
+            check("the new tasks keep running", lambda: watch_apps(site, marathon, names))
 
 
-def may_be_dying(listed: App) -> bool:
-    """Return whether a task of an app's present definition has just failed. The app may run between two failures."""
-    return _find_failed_task(listed) is not None and has_just_failed(listed, time.time())
-
-
-def _watch_apps(marathon: Marathon, names: Collection[str]) -> tuple[list[str], list[str]]:
-    """Return the dying apps among these, and those that the last listing lacks.
-
-    An app is dying if a task fails within `WATCH`, or if it still lacks one that has just failed.
-    """
-    failed_before: dict[str, str | None] = {}
-    listed: dict[str, App] = {}
-    dying: set[str] = set()
-
-    def have_all_died() -> bool:
-        nonlocal listed
-        listed = {app["id"]: app for app in marathon.apps_with_tasks() if app["id"] in names}
-        for app in listed.values():
-            failed = _find_failed_task(app)
-            if failed not in (None, failed_before.setdefault(app["id"], failed)):
-                dying.add(app["id"])
-        return len(dying) == len(names)
-
-    poll(have_all_died, seconds=WATCH)
-    dying.update(name for name, app in listed.items() if may_be_dying(app) and not is_complete(app))
-    return sorted(dying), sorted(set(names) - listed.keys())
-
-
-def _find_failed_task(listed: App) -> str | None:
-    """Return the id of an app's last failed task, if that had the present definition and was not lost with a host."""
-    app, failure = MarathonApp.of(listed), listed.get("lastTaskFailure") or {}
-    version = seconds(failure.get("version"))
-    is_present = version is not None and version >= (seconds(app.changed_at or app.version) or 0.0)
-    return failure["taskId"] if is_present and failure.get("state") not in GONE else None
+def judge_running(site: Site, apps: Sequence[App]) -> CheckOutcome:
+    """Check that each app stays up, and is rolled out but for a restart of outdated tasks. Raises ServiceError."""
+    with ExaminedCluster(site) as cluster:
+        dying = find_dying_apps(cluster, [app for app in apps if is_rolled_out(app)])
+    if incomplete := [app for app in apps if not (is_rolled_out(app) or _is_only_drift(app))]:
+        hint = "run in mode apply: it waits for the instances, and explains what keeps them from running"
+        return CheckOutcome(False, _describe_counts(incomplete), apps_table(incomplete), hint)
+    if dying:
+        texts = [f"{item.app.id} keeps dying: {item}; the last one {describe_death(item.deaths[0])}" for item in dying]
+        return CheckOutcome(False, first(texts, NAMED), hint="`runbook status` names the cause", final=True)
+    instances = sum(app["instances"] for app in apps)
+    return CheckOutcome(True, f"{plural(len(apps), 'app')} with {plural(instances, 'instance')}")
 
 
 def undeclared(site: Site, apps: Iterable[str]) -> list[str]:

@@ -17,7 +17,7 @@ from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode, Status
 from runbook.engine.results import ApplyResult
 from runbook.engine.step import FactStep
-from runbook.errors import ServiceError
+from runbook.errors import ServiceError, StepFailed
 from runbook.events import Note, emit_note
 from runbook.hosts.facts import HostFacts, Unknown
 from runbook.hosts.facts.fact import AnyFact
@@ -25,6 +25,7 @@ from runbook.hosts.facts.files import DirectoryEntries
 from runbook.hosts.ssh.shell import quote
 from runbook.secrets import reveal
 from runbook.services.marathon.definitions import App, app_of
+from runbook.services.marathon.instances.steps import desired
 from runbook.services.marathon.model import MarathonApp, seconds
 from runbook.services.marathon.questions import app_if_deployed
 from runbook.services.mesos.host_names import host_names
@@ -162,8 +163,19 @@ def write_secret_files(hosts: Hosts, key: str) -> ApplyResult:
     title = f"secret files of {app['id']}"
     if not (contents := reveal(site.apps[key].get(FIELD))):
         return ApplyResult(title, hosts.mode, ())
+    if not (app.get("user") or MarathonApp.of(app).image) and (user := _find_framework_user(site)) != "root":
+        message = f"only root can read the secret files, but {app['id']} runs as Marathon's mesos_user, {user}"
+        raise StepFailed(message, "give the app `user: root`, or run it in a Docker image")
     targets = _without_absent(hosts.only(*list_possible_hosts(site, app)).managed(), app["id"])
     return targets.apply(build_secret_steps(directory_of(key), contents, app=app["id"]), name=title)
+
+
+def _find_framework_user(site: Site) -> str:
+    """Return the user of the tasks whose app names none, as far as the parameters tell."""
+    settings = (desired(site, host).get("mesos_user") for host in site.having("marathon"))
+    declared = (site.declared(host, "marathon").get("mesos_user") for host in site.having("marathon"))
+    users = (*declared, *(setting.value for setting in settings if setting))
+    return next((str(user) for user in users if user), "root")
 
 
 def remove_unused_secrets(hosts: Hosts, name: str, app: App | None) -> ApplyResult:

@@ -14,6 +14,7 @@ from runbook.services.marathon.questions import listed_apps
 from runbook.services.marathon.task_failures import BOARD
 from runbook.services.mesos.questions import leader_state, slave_hosts
 from runbook.services.mesos.slave.tasks import latest_runs
+from runbook.steps.mounted_files import find_replaced_files
 from runbook.views.findings import Finding, Severity
 
 SETTLED = 60.0
@@ -43,6 +44,15 @@ PAUSED = KnownCause(
     hint="resume it, unless it was paused for a snapshot",
     on_host="docker unpause {container}",
     source="docker-pause(1)",
+)
+FORMER_FILE = KnownCause(
+    "app.mounted-file-replaced",
+    "a task still reads a file that has been replaced on its host",
+    hint="restart the app in `runbook board`; mount the file's directory, so that the task sees later edits",
+    command=BOARD,
+    source="mount(2): a bind mount holds on to its inode",
+    kind=Kind.RISK,
+    severity=Severity.WARNING,
 )
 SUSPENDED = KnownCause(
     "app.task-suspended",
@@ -92,6 +102,16 @@ def of_tasks(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
         elif container is None and cluster.time - (seconds(task.started_at) or 0.0) >= SETTLED:
             evidence = f"{host.name}: no running container belongs to {task.id}"
             yield NO_CONTAINER.finding(task.app, evidence, involves=[host.name], task=task.id)
+
+
+@host_rule(Area.APPS, "mounted files", FORMER_FILE, foresees=True)
+def mounted_files(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
+    """Find the running Docker tasks of a host that mount a single file which has been replaced since their start."""
+    tasks = docker_tasks(cluster, host)
+    containers = dict(_list_task_containers(host)) if tasks else {}
+    for task in (task for task in tasks if task.id in containers):
+        if paths := find_replaced_files(host, containers[task.id]):
+            yield FORMER_FILE.finding(task.app, f"{host.name}: {', '.join(paths)}", involves=[host.name])
 
 
 @host_rule(Area.APPS, "suspended tasks", SUSPENDED)

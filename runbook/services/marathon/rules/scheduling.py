@@ -1,25 +1,26 @@
 """Rules for scheduling: too little spare capacity, tasks that fail repeatedly, and tasks on absent slaves."""
 
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 from datetime import datetime
-from statistics import median
 
 from runbook._util.wording import first, number, plural
 from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, cluster_rule
 from runbook.cluster.causes.thresholds import Thresholds, share_of
 from runbook.hosts.facts import HostFacts
 from runbook.services.marathon.apps.capacity import ClusterCapacity
-from runbook.services.marathon.apps.completeness import SHORT_LIFE, app_state, has_just_failed
+from runbook.services.marathon.apps.completeness import app_state
 from runbook.services.marathon.apps.drill_kills import was_ended_by_restart, was_killed_by_drill
+from runbook.services.marathon.apps.staying_up import describe_death, find_dying_apps, find_host
 from runbook.services.marathon.apps.stranded import STRANDED, stranded_tasks
+from runbook.services.marathon.apps.watch import ON_PURPOSE_HINT
 from runbook.services.marathon.definitions import app_of_task
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.questions import instance_views, listed_apps
 from runbook.services.marathon.rules.apps import SANDBOXES, last_failure
 from runbook.services.marathon.task_failures import BOARD
-from runbook.services.mesos.model import FAILED, ClusterState, MesosAmounts, SlaveRecord, TaskRecord
+from runbook.services.mesos.model import FAILED, MesosAmounts, SlaveRecord, TaskRecord
 from runbook.services.mesos.questions import leader_state, slave_hosts
 from runbook.views.findings import Finding, Severity
 from runbook.views.headroom import Gauge
@@ -60,10 +61,6 @@ KEEPS_DYING = replace(
     kind=Kind.EFFECT,
     severity=Severity.PROBLEM,
 )
-DEATHS = 3
-"""So many tasks must have died, each begun after the end of the last. One event can end all instances of an app."""
-_RELAUNCH = 30.0
-"""Seconds that the start of a task and the report of its end may take."""
 
 
 @cluster_rule(Area.SLAVES, "spare capacity", TOO_FULL, foresees=True)
@@ -164,52 +161,18 @@ def repeated_failures(cluster: ExaminedCluster) -> Iterator[Finding]:
 
 @cluster_rule(Area.APPS, "dying tasks", KEEPS_DYING)
 def dying(cluster: ExaminedCluster) -> Iterator[Finding]:
-    """Find the apps that have all their tasks at this moment, but only because Marathon keeps replacing them."""
-    suspects = find_dying_apps(_list_apps(cluster), lambda: leader_state(cluster), cluster.time)
-    for position, (app, failed) in enumerate(suspects):
-        ended_by_runbook = _find_ended_by_runbook(cluster, failed)
-        if lives := _measure_short_lives([task for task in failed if task not in ended_by_runbook], cluster.time):
+    """Find the apps whose tasks Marathon keeps replacing, unless the rule `failing` explains that they lack one."""
+    for position, item in enumerate(find_dying_apps(cluster, _list_apps(cluster))):
+        app, last = item.app, item.deaths[0]
+        if last.state == "TASK_FINISHED":
+            finding = KEEPS_DYING.finding(app.id, f"{item}, the last one with status 0")
+            yield replace(finding, hint=ON_PURPOSE_HINT)
+        elif not app.raw.get("lastTaskFailure"):
+            yield KEEPS_DYING.finding(app.id, f"{item}; the last one {describe_death(last)}")
+        elif app_state(app) == "running":
             failure = last_failure(cluster, app, 0, reads_host=position < SANDBOXES)
-            evidence = f"{len(lives)} tasks in a row failed after about {median(lives):.0f} s: {failure.evidence}"
-            yield replace(KEEPS_DYING.finding(app.id, evidence, involves=failure.involves), hint=failure.hint)
-
-
-def find_dying_apps(
-    listed: Iterable[MarathonApp], read_state: Callable[[], ClusterState], now: float
-) -> list[tuple[MarathonApp, list[TaskRecord]]]:
-    """Return each running app whose last tasks all failed early, with its failed tasks, whoever ended them.
-
-    `read_state` is only called if a task has just failed.
-    """
-    apps = {app.id: app for app in listed if has_just_failed(app, now) and app_state(app) == "running"}
-    if not apps:
-        return []
-    failed: dict[str, list[TaskRecord]] = defaultdict(list)
-    for framework in read_state().frameworks:
-        for task in framework.completed_tasks:
-            if task.state == "TASK_FAILED" and not _was_corrected(task, apps):
-                failed[app_of_task(task.id) or ""].append(task)
-    return [(app, failed[app.id]) for app in apps.values() if _measure_short_lives(failed[app.id], now)]
-
-
-def _measure_short_lives(failed: Iterable[TaskRecord], now: float) -> list[float]:
-    """Return for how many seconds each task ran in the latest series of early failures; none if that is over.
-
-    It is over once the app has run for twice as long as those tasks did.
-    """
-    spans = sorted(((task.ended, task.started) for task in failed if task.started and task.ended), reverse=True)
-    lives: list[float] = []
-    successor = now
-    for ended, started in spans:
-        if lives and ended > successor:  # it ran beside a task of the series
-            continue
-        if ended - started > SHORT_LIFE or successor - ended > 2 * SHORT_LIFE:
-            break
-        lives.append(ended - started)
-        successor = started
-    if len(lives) < DEATHS or now - spans[0][0] > 2 * median(lives[:DEATHS]) + _RELAUNCH:
-        return []
-    return lives
+            finding = KEEPS_DYING.finding(app.id, f"{item}: {failure.evidence}", involves=failure.involves)
+            yield replace(finding, hint=failure.hint)
 
 
 def _was_corrected(task: TaskRecord, apps: Mapping[str, MarathonApp]) -> bool:
@@ -222,12 +185,8 @@ def _was_corrected(task: TaskRecord, apps: Mapping[str, MarathonApp]) -> bool:
 
 def _find_ended_by_runbook(cluster: ExaminedCluster, tasks: Collection[TaskRecord]) -> list[TaskRecord]:
     """Return those of the ended `tasks` that the runbook killed, according to the state files on their hosts."""
-    if not tasks or not cluster.site.having("mesos_slave"):
-        return []
-    names, known = slave_hosts(cluster), {host.name for host in cluster.site.hosts}
-    hosts = {slave.id: names.get(slave.hostname, "") for slave in leader_state(cluster).slaves}
-    placed = [task for task in tasks if hosts.get(task.slave_id) in known]
-    return [task for task in placed if _was_ended_by_runbook(cluster.host(hosts[task.slave_id]), task)]
+    placed = ((task, find_host(cluster, task)) for task in tasks)
+    return [task for task, host in placed if host and _was_ended_by_runbook(cluster.host(host), task)]
 
 
 def _was_ended_by_runbook(host: HostFacts, task: TaskRecord) -> bool:

@@ -20,11 +20,12 @@ from runbook.services.mesos.slave.effect import Forecast
 from runbook.services.mesos.slave.forecast import forecasts
 from runbook.services.mesos.slave.reset import RESET, describe_loss, latest_path
 from runbook.site import Site
+from runbook.steps.loaded import outdating_command
 from runbook.steps.services import starts
 
 Observer = Callable[[Forecast], None]
 
-_ASK_FOR_RESET = "touch /etc/{}/hostname there, and apply section 3.2, which then asks whether to reset the slave"
+_ASK_FOR_RESET = "run `{}` there, and apply section 3.2, which then asks whether to reset the slave"
 
 
 def leader_precondition(site: Site) -> Precondition:
@@ -69,7 +70,8 @@ class SlaveGuard:
         """
         with self.afresh(self.site) as cluster:
             forecast = forecasts(self.site, cluster.hosts.only(host))[host]
-        ask_for_reset = _ASK_FOR_RESET.format(self.site.mesos.slave_program)
+        program = self.site.mesos.slave_program
+        ask_for_reset = _ASK_FOR_RESET.format(outdating_command("mesos-slave", f"/etc/{program}/hostname"))
         if forecast.problem:
             return CheckOutcome(False, f"could not determine its registration: {forecast.problem}")
         if forecast.slave_id and forecast.differences:

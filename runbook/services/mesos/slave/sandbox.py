@@ -7,6 +7,7 @@ Source: Mesos' documentation, 'Sandbox'; `src/slave/paths.cpp`.
 """
 
 import glob
+import re
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import PurePosixPath
@@ -54,5 +55,6 @@ def read_output(
     file = max(files, key=lambda file: (file.modified, "/runs/latest/" not in file.path))
     if (end := host.value(LogEnd(file.path, most))) is None:
         return None
-    is_cut = file.size > most or sum(len(line.encode()) + 1 for line in end.lines) >= most  # it may have grown
+    received = sum(len(re.sub(r"\\x[0-9a-f]{2}", "?", line).encode()) + 1 for line in end.lines)  # \xNN was one byte
+    is_cut = file.size > most or received >= most  # it may have grown
     return TaskOutput(end.lines, file.size, PurePosixPath(file.path).parent.name, is_cut)

@@ -53,6 +53,7 @@ BUSY = 0.9
 _CLIENTS = """\
 SELECT id, user, host, command, time, IFNULL(state, '') FROM information_schema.processlist
 WHERE id <> CONNECTION_ID() AND user NOT IN ('system user', 'event_scheduler') AND command NOT LIKE 'Binlog Dump%'"""
+_LIMITS = "SELECT @@max_connections, @@read_only"
 _IN_USE = "SHOW OPEN TABLES WHERE in_use > 0"
 _TRANSACTIONS = "SELECT trx_mysql_thread_id, trx_state FROM information_schema.innodb_trx WHERE trx_rows_locked > 0"
 _WOULD_WRITE = "SELECT 1 FROM mysql.db LIMIT 0 FOR UPDATE"
@@ -264,7 +265,8 @@ def ask(server: MySqlServer, root: Account, user: Account, database: str | None)
     except ServiceError as error:
         return ServerState((error,))
     try:
-        with server.session(user, database):
+        with server.session(user, database) as session:
+            session.rows(_LIMITS)  # MariaDB lets an account with an expired password log in, and refuses any query
             return state
     except ServiceError as error:
         return replace(state, errors=(error,), root_refusal=None)
@@ -273,7 +275,7 @@ def ask(server: MySqlServer, root: Account, user: Account, database: str | None)
 def _read_server_state(session: MySqlSession) -> ServerState:
     """Query the server's clients, connection limit, locks, read-only mode and recovery level. Writes no data."""
     session.rows("SET lock_wait_timeout = 2")
-    ((limit, read_only),) = session.rows("SELECT @@max_connections, @@read_only")
+    ((limit, read_only),) = session.rows(_LIMITS)
     in_use = {row[:2] for row in session.rows(_IN_USE)}
     clients = tuple(ListedClient(*row) for row in session.rows(_CLIENTS))
     in_use &= {row[:2] for row in session.rows(_IN_USE)}

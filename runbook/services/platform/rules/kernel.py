@@ -10,6 +10,7 @@ from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.files import FileText, text_of
 from runbook.hosts.facts.logs import JournalLines, LogEnd
 from runbook.hosts.facts.system import Clock, Platform
+from runbook.steps.sysctl import FORWARDING, LOCAL_PORTS, find_boot_file, find_harm
 from runbook.views.findings import Finding, Severity
 
 _LASTING = "add the setting to a file in /etc/sysctl.d, or a reboot undoes it"
@@ -96,7 +97,6 @@ LOGGED = (
 RECENT = 15 * 60
 """Seconds for which a message of the kernel counts."""
 NEARLY_ALL = 0.95
-FEWEST_PORTS = 256
 _TABLES = {
     "net.netfilter.nf_conntrack_max": ("/proc/sys/net/netfilter/nf_conntrack_count", r"(\d+)", "connections"),
     "fs.file-max": ("/proc/sys/fs/file-nr", r"(\d+)", "open files"),
@@ -148,17 +148,22 @@ def limits(_: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
         if count and limit and 0 < NEARLY_ALL * limit[0] <= int(count[1]):
             evidence = f"{int(count[1]):,} {things}; {setting} is {limit[0]:,}"
             yield TABLE_FULL.finding(host.name, evidence, setting=setting, doubled=2 * limit[0])
-    ports = _read_sysctl(host, "net.ipv4.ip_local_port_range")
-    if ports and ports[1] - ports[0] < FEWEST_PORTS:
-        yield FEW_PORTS.finding(host.name, f"net.ipv4.ip_local_port_range is {ports[0]} to {ports[1]}")
+    yield from _judge_setting(host, LOCAL_PORTS, FEW_PORTS)
 
 
 @host_rule(Area.DOCKER, "forwarding", NO_FORWARDING)
 def forwarding(_: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find a host with Docker's bridge that forwards nothing. Docker turns forwarding on only when it starts."""
-    has_bridge = "docker0:" in (text_of(host, "/proc/net/dev") or "")
-    if has_bridge and _read_sysctl(host, "net.ipv4.ip_forward") == [0]:
-        yield NO_FORWARDING.finding(host.name, "net.ipv4.ip_forward is 0")
+    yield from _judge_setting(host, FORWARDING, NO_FORWARDING)
+
+
+def _judge_setting(host: HostFacts, name: str, cause: KnownCause) -> Iterator[Finding]:
+    """Yield the cause if the running value of a parameter does harm, with the file that sets it at boot."""
+    numbers = [str(number) for number in _read_sysctl(host, name)]
+    if find_harm(host, name, " ".join(numbers)):
+        path = find_boot_file(host, name)
+        at_boot = f"; at boot, {path} sets it" if path else ""
+        yield cause.finding(host.name, f"{name} is {' to '.join(numbers)}{at_boot}")
 
 
 @host_rule(Area.HOST, "the kernel's log", *LOGGED)

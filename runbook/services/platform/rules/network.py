@@ -1,5 +1,6 @@
 """The names that a host must resolve, and its routes to the others."""
 
+import re
 from collections.abc import Iterator
 from ipaddress import IPv4Address
 
@@ -53,6 +54,13 @@ ROUTE_REJECTS = KnownCause(
     on_host="ip route show {network}",
     source="ip-route(8): blackhole, unreachable, prohibit",
 )
+BRIDGE_SHADOWS = KnownCause(
+    "host.bridge-shadows",
+    "a network of Docker contains the address of another host",
+    hint="remove that network, and create it with another subnet; for docker0, set `bip` in docker.settings",
+    on_host="docker network ls; ip route show {network}",
+    source="ip-route(8): the longest prefix wins",
+)
 LOOPBACK_DOWN = KnownCause(
     "host.loopback-down",
     "the loopback interface is down, so the host cannot reach its own addresses",
@@ -60,6 +68,7 @@ LOOPBACK_DOWN = KnownCause(
     on_host="ip link set lo up",
     source="netdevice(7), IFF_UP",
 )
+_DOCKER_BRIDGE = re.compile("docker0|br-[0-9a-f]{12}")
 
 
 def _list_peers(site: Site, name: str) -> list[HostParameters]:
@@ -94,10 +103,10 @@ def names(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
             yield NAME_IS_LOOPBACK.finding(host.name, evidence, name=name, address=address)
 
 
-@host_rule(Area.HOST, "routes", ROUTE_REJECTS, LOOPBACK_DOWN)
+@host_rule(Area.HOST, "routes", ROUTE_REJECTS, BRIDGE_SHADOWS, LOOPBACK_DOWN)
 def routes(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
-    """Find routes that discard the packets for another host (/proc/net/route), and a loopback interface that
-    is down.
+    """Find routes that discard the packets for another host or send them to a bridge of Docker (/proc/net/route), and a
+    loopback interface that is down.
     """
     table = read_routes(host)
     for peer in (peer for peer in cluster.site.hosts if peer.name != host.name):
@@ -108,6 +117,9 @@ def routes(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
             if interface == "*":
                 evidence = f"the route {network} has no interface, and is used for {peer.name} ({address})"
                 yield ROUTE_REJECTS.finding(host.name, evidence, network=network)
+            elif _DOCKER_BRIDGE.fullmatch(interface):
+                evidence = f"the route {network} leads to {interface}, and is used for {peer.name} ({address})"
+                yield BRIDGE_SHADOWS.finding(host.name, evidence, network=network)
     flags = text_of(host, "/sys/class/net/lo/flags")
     if flags and not int(flags, 16) & 1:
         yield LOOPBACK_DOWN.finding(host.name, f"the flags of lo are {flags.strip()}")

@@ -18,11 +18,11 @@ from runbook.services.docker.rules.published import blocked
 from runbook.services.registry.client import Registry
 from runbook.services.registry.rules.served import APPLY, CAUSES, ServedPort, complaint, log_since_start
 from runbook.services.registry.rules.server import failure
-from runbook.services.registry_web.checks import compare
+from runbook.services.registry_web.checks import NEEDS_PAGES, compare
 from runbook.services.registry_web.client import PAGES, TIMEOUTS, read_listing, web_ui
 from runbook.services.registry_web.steps import DEFAULT, generation_of, queried_address, registry_address, variables
 from runbook.site import HostParameters, Site
-from runbook.views.findings import Finding
+from runbook.views.findings import Finding, Severity
 
 _JAVA = "OpenJDK's messages; the image runs Tomcat"
 _LOG = "docker logs --tail 50 {container}"
@@ -115,7 +115,12 @@ def listings(cluster: ExaminedCluster) -> Mapping[str, CheckOutcome | ServiceErr
         with Registry.of(cluster.site) as registry:
             return host.name, compare(listing, registry)
 
-    answers = dict(run_concurrently(ask, cluster.site.having("registry_web")))
+    def ask_twice_if_unequal(host: HostParameters) -> tuple[str, CheckOutcome | ServiceError]:
+        name, answer = ask(host)
+        differs = isinstance(answer, CheckOutcome) and not answer.holds and answer.table is not None
+        return ask(host) if differs else (name, answer)  # a push may have ended between the two lists
+
+    answers = dict(run_concurrently(ask_twice_if_unequal, cluster.site.having("registry_web")))
     for name, answer in answers.items():
         note(Area.WEB_UI, name, answer)
     return answers
@@ -143,7 +148,8 @@ def lists(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     elif isinstance(listing, ServiceError):
         yield from served.explain(host, listing)
     else:
-        yield _explain_wrong_listing(site, served, container, listing.text, log_since_start(host, container))
+        finding = _explain_wrong_listing(site, served, container, listing.text, log_since_start(host, container))
+        yield replace(finding, severity=Severity.WARNING) if listing.hint == NEEDS_PAGES else finding
 
 
 def _describe_service(site: Site, host: HostParameters) -> ServedPort:

@@ -41,6 +41,8 @@ steady() {
 }
 user=$(running_user || id -un)
 (cd / && as_user "$user" true) || exit 1
+_loaded=$(echo "format 1, from $(date +%s.%N)"
+  find -L /etc/zookeeper/conf/zoo.cfg -maxdepth 1 -type f -size -16M -exec sha256sum {} + 2>/dev/null) || :
 # the change:
 ( cd / 2>/dev/null || cd /; as_user "$user" env LC_ALL=en_US.UTF-8 /usr/hdp/zookeeper/bin/zkServer.sh start 'a b' ) || exit 1
 failed() {
@@ -54,3 +56,4 @@ failed() {
 }
 await pid_of > /dev/null || failed "did not start within 30 s"
 steady pid_of || failed "ended as soon as it had started: read its log"
+(umask 077; mkdir -p /var/lib/runbook/loaded && printf '%s\n' "$_loaded" > /var/lib/runbook/loaded/zookeeper) 2>/dev/null || :

@@ -14,6 +14,7 @@ from runbook.hosts.facts.docker import SETTINGS
 from runbook.operations.adopt.survey import daemon_steps
 from runbook.services.common.daemon.reverting import OPAQUE, RevertDecision, RevertibleFlags, label_of
 from runbook.services.docker.daemon import RevertibleDaemonJson
+from runbook.services.docker.writing import DeclaredDockerSettings
 from runbook.services.mesos.flags import SLAVE, flag_source
 from runbook.services.mesos.master.chapter import MesosMasters
 from runbook.services.syslog.steps import HEADER
@@ -181,3 +182,17 @@ def test_a_plan_names_our_unit_that_stays(working_directory, monkeypatch, emitte
     opener(ZooKeeper, working_directory)(three_hosts(zookeeper={"start_at_boot": at_boot}), "plan").start()
     named = [f"node1: {UNIT_FILE} stays, although zookeeper.start_at_boot is false"] * (not at_boot)
     assert [note.partition(";")[0] for note in leftovers(emitted)] == named
+
+
+def test_only_an_insecure_registry_that_the_runbook_has_added_is_removed():
+    def current(*entries):
+        content = json.dumps({"insecure-registries": entries})
+        return daemon_json({}).current(ModelHost().write(SETTINGS, content).facts())
+
+    declared = daemon_json({"insecure-registries": ["theirs:1", "ours:1"]}).declared()
+    known = comparison({}, declared, current("theirs:1")).remembered
+    returning = comparison(known, {}, current("theirs:1", "ours:1")).returning
+    step = DeclaredDockerSettings.of(daemon_json({}).as_parameters(returning, current("theirs:1", "ours:1")))
+    assert json.loads(step._edited(b'{"insecure-registries": ["theirs:1", "ours:1"]}')) == {
+        "insecure-registries": ["theirs:1"]
+    }

@@ -28,3 +28,14 @@ def test_deleted_lines_of_docker_and_of_the_slave_are_both_reverted(monkeypatch)
         reverted = DockerHosts.included(cluster.hosts)._revert_deleted_settings()
     assert reverted.declared(site.hosts[0], "mesos_slave") == {"gc_delay": None}
     assert reverted.declared(site.hosts[0], "docker") == {"debug": None}
+
+
+def test_a_setting_that_has_its_former_value_again_is_not_reverted(monkeypatch):
+    site = Site.parse(parameters(5), Path("x.yml"))
+    replaced = {"service docker": {"log-level": FormerSetting(None, (None,), "earlier")}}
+    host = install_mesos(ModelHost(), "mesos-slave", {}).write("/etc/docker/daemon.json", "{}")
+    host.write(host_note.fact().path, json.dumps({"format": 1, **asdict(HostUndo(replaced=replaced))}))
+    on_models(monkeypatch, lambda name: host)
+    with ModelCluster(site) as cluster:
+        reverted = DockerHosts.included(cluster.hosts)._revert_deleted_settings()
+    assert reverted.declared(site.hosts[0], "docker") == {}

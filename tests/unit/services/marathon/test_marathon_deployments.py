@@ -270,7 +270,7 @@ def test_an_app_is_deleted_only_behind_its_gate(marathon: tuple[Site, FakeMarath
     assert row(step.run(Mode.APPLY, NO))[0] is Status.OK, "a missing app needs no approval"
     fake.put(HELLO)
     assert row(step.run(Mode.VERIFY, NO))[0] is Status.WOULD_CHANGE
-    with pytest.raises(GateRefused, match=r"(?s)delete /hello and end its 1 task.*hello\.0\) on node1") as refused:
+    with pytest.raises(GateRefused, match="delete /hello and end its 1 task") as refused:
         step.run(Mode.APPLY, NO)
     assert row(refused.value.result) == (Status.SKIPPED, "gate 'delete-app' was not approved", "")
     approved = Approval(approvals=(ApprovalParameters(gate="delete-app"),))

@@ -116,6 +116,19 @@ def test_a_fault_of_a_host_is_a_warning_although_all_services_answer():
     assert "node2: a filesystem is mounted read-only" in parts[-1].summary
 
 
+def test_a_network_of_docker_that_contains_another_host_is_named():
+    route = "Iface\nbr-0123456789ab 000200C0 00000000 0001 0 0 0 FCFFFFFF 0 0 0\n"
+    (finding,) = vitals_of(machine(), machine().write("/proc/net/route", route)).faults["hosts"]
+    assert finding.evidence == "the route 192.0.2.0/30 leads to br-0123456789ab, and is used for node1 (192.0.2.1)"
+
+
+def test_the_file_that_turns_forwarding_off_at_boot_is_named():
+    host = machine().write("/proc/net/dev", "docker0: 0").write("/proc/sys/net/ipv4/ip_forward", "0\n")
+    host.write("/etc/sysctl.d/zz-own.conf", "net.ipv4.ip_forward = 0\n")
+    evidence = [finding.evidence for finding in vitals_of(host).faults["hosts"]]
+    assert "net.ipv4.ip_forward is 0; at boot, /etc/sysctl.d/zz-own.conf sets it" in evidence
+
+
 def with_open_restart():
     """A host on which a killed run has begun to restart Docker. Another process runs by now."""
     restart = OpenRestart("service docker", DaemonReading("1 since 1", ("/etc/docker/daemon.json",)), record="killed")
