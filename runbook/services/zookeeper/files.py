@@ -208,9 +208,9 @@ class MemberFiles:
         """Yield a finding for each changed file that is not `allowed`, a user that cannot start it, and
         unsafe modes.
         """
+        restart = f"run `{outdating_command('zookeeper', zoo_cfg_path(self.member.site))}` there, and apply section 1.2"
         for change in self.changes(allowed):
             name = posixpath.basename(change.path)
-            restart = f"run `{outdating_command('zookeeper', zoo_cfg_path(self.site))}` there, and apply section 1.2"
             accept = restart if change.waits else f"run `rm {started_with()}` there"
             hint = (
                 f"undo the change if it is unwanted. To keep it, {accept}. To ignore this file from now on, "
