@@ -254,7 +254,7 @@ backups:
   recipients: [] # the public keys of age or SSH that encrypt them, or files with such keys
   identity: null # the file with a private key that decrypts them, for proofs and restores
   exclude: [] # what is not saved, for instance /cache, /wiki:/var/cache, znodes:/kafka, software:Java or registry
-  before_copy: {} # by /APP or container:NAME, how it dumps its database: {command: …, dump: …}
+  before_copy: {} # by /APP or container:NAME, how it dumps its database: {command: …, dump: …, database: …}
   pause: {} # by /APP or container:NAME, the seconds for which it may be paused during the copy of its data
   lock_tables: false # true: writers wait during the dump of MySQL, which tables other than InnoDB need
   volatile: [] # tables and directories whose size means nothing, so that no fall is a loss, for instance shop.jobs

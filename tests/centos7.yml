@@ -75,6 +75,7 @@ programs:
       diff: {}
       volume: {long: "name="}  # api/client/volume.go, `volume create`
       exec: {short: "+itdu:", long: "detach-keys= interactive tty detach user= privileged"}
+      events: {short: "f:", long: "since= until= filter="}
       export: {}
       images: {short: "qaf:", long: "quiet all no-trunc digests format= filter="}
       info: {short: "f:"}  # from 1.13; 1.11 complains, and a rule sees that it is foreseen

@@ -74,9 +74,9 @@ def _parse_outcome(text: str) -> str:
     return outcome
 
 
-def _flag_modified(directories: Iterable[Path], *, reads_journals: bool = True) -> None:
+def _flag_modified(directories: Iterable[Path]) -> None:
     """Let the command end by naming those of these records that were modified, and then with exit status 1."""
-    modified = [directory for directory in directories if is_modified(directory, reads_journal=reads_journals)]
+    modified = [directory for directory in directories if is_modified(directory)]
 
     def name_records() -> None:
         for directory in modified:
@@ -136,8 +136,7 @@ def list_records(
         for row in (row for row in rows if row.problem):
             echo(f"warning: left out: {row.problem}", err=True)
     # Any record may have been edited so that it no longer matches.
-    read = (outputs / row.record for row in rows if not row.problem)
-    _flag_modified(read, reads_journals=bool(changed or hosts or text))
+    _flag_modified(outputs / row.record for row in rows if not row.problem)
     rows = [row for row in rows if listing.matches(row, **criteria)]
     if text is not None:
         rows = [row for row in rows if listing.contains(outputs / row.record, text)]

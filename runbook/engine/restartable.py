@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from runbook.engine.change import Change
+from runbook.engine.staying_up import Life
 from runbook.engine.step import FactStep
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.files import PathStatus
@@ -86,6 +87,10 @@ class Restartable(FactStep):
         """
         instance = self.read_daemon(host).instance
         return instance == former.instance or instance not in ("", failed)
+
+    def list_deaths(self, host: HostFacts) -> Sequence[Life]:
+        """Return the ends after which the daemon was started again unasked, the last one last; by default none."""
+        return ()
 
     def last_log_lines(self, host: HostFacts) -> Sequence[str]:
         """Return the end of a failed daemon's log; by default nothing. The next start may overwrite that log."""

@@ -151,11 +151,11 @@ def _update_notes(
 
 def list_undeclared(
     hosts: Hosts, steps: Mapping[str, Sequence[FactStep]], ran: Collection[tuple[str, str]], notebook: str
-) -> dict[str, list[Undeclared]]:
+) -> tuple[dict[str, list[Undeclared]], list[str]]:
     """Return by host the additions of a notebook that exist, and of which none of its `steps` speaks.
 
     `ran`: the host and label of each step with a result, however it was applied.
-    It warns of a host that cannot be read.
+    The second result has the reason for each host whose notes cannot be read.
     """
 
     def list_on(host: HostFacts) -> list[Undeclared]:
@@ -166,10 +166,8 @@ def list_undeclared(
         return list(map(Undeclared, _select_existing(host, [item for item in own if item.subject not in used])))
 
     found = hosts.examine(list_on)
-    for name, left in found.items():
-        if isinstance(left, Unknown):
-            emit_note(Note.warning(f"{name}: what this notebook has added earlier is not known: {left}"))
-    return {name: left for name, left in found.items() if left and not isinstance(left, Unknown)}
+    unknown = [f"{name}: {left}" for name, left in found.items() if isinstance(left, Unknown)]
+    return {name: left for name, left in found.items() if left and not isinstance(left, Unknown)}, unknown
 
 
 def _ask_notes() -> FileTree:

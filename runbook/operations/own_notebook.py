@@ -3,7 +3,7 @@
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterable
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
@@ -15,11 +15,11 @@ from IPython.display import display
 from runbook._util.interactive import is_interactive, is_kernel
 from runbook._util.wording import first
 from runbook.engine.checks import CheckOutcome
-from runbook.engine.modes import Mode
+from runbook.engine.modes import Mode, Status
 from runbook.engine.own_commands import hosts_named
 from runbook.engine.results import ApplyResult
 from runbook.engine.step import FactStep
-from runbook.errors import ParameterError
+from runbook.errors import CheckFailed, ParameterError
 from runbook.operations.investigate.readings import Readings
 from runbook.run.cells import namespace, notebook_copy
 from runbook.run.cells.parameter_cells import COMMON
@@ -30,6 +30,7 @@ from runbook.run.resuming.scope import Scope
 from runbook.site.arguments import NOTEBOOK
 lazy from runbook.engine.hosts import Hosts, Steps
 lazy from runbook.operations.additions import forget_removed, list_undeclared, remembering_additions
+lazy from runbook.operations.own_daemons import OwnDaemons
 lazy from runbook.records.summary import Summary
 lazy from runbook.site import HostParameters
 
@@ -50,6 +51,10 @@ class Runbook(Readings):
     def _declared(self) -> dict[str, list[FactStep]]:
         """The steps of all calls so far, by host."""
         return defaultdict(list)
+
+    @cached_property
+    def _daemons(self) -> OwnDaemons:
+        return OwnDaemons()
 
     @classmethod
     def open(cls, site_file: str | Path, mode: str = Mode.PLAN, **options: Any) -> Self:
@@ -107,17 +112,40 @@ class Runbook(Readings):
     def finish(self) -> Summary:
         """End the run, as `Chapter.finish` does.
 
-        In a numbered notebook that has run whole, first report as drift what it has added to a host and no longer
-        declares. In JupyterLab that is not known, because cells may have been skipped.
+        First, an apply and a verify check that the declared services and containers stay up. An apply watches those
+        that it has changed for `marathon.watch_seconds`.
+
+        A numbered notebook that has run whole also reports as drift what it has added to a host and no longer declares.
+        In JupyterLab that is not known, because cells may have been skipped.
         """
-        if self.number.isdecimal() and self._chapter_run.is_open and not is_interactive():
-            ran = {(step.host, step.step) for section in self._chapter_run.sections.started for step in section.steps}
-            left = list_undeclared(self.hosts().selected(), self._declared, ran, self.number)
-            if left:
-                self.apply(lambda host: left[host.name], list(left), name="no longer declared")
-            if self.mode is Mode.APPLY:
-                forget_removed(self.hosts().selected(), self.number)
+        if self._chapter_run.is_open:
+            if self.number.isdecimal() and not is_interactive():
+                self._report_undeclared()
+            if self.mode is not Mode.PLAN:
+                self._check_daemons()
         return super().finish()
+
+    def _report_undeclared(self) -> None:
+        """Record what this notebook has added and no longer declares. An apply forgets what has been removed."""
+        ran = {(step.host, step.step) for section in self._chapter_run.sections.started for step in section.steps}
+        left, unknown = list_undeclared(self.hosts().selected(), self._declared, ran, self.number)
+        if left:
+            self.apply(lambda host: left[host.name], list(left), name="no longer declared")
+        if unknown:
+            with self._chapter_run.own_cells.titled("no longer declared"):
+                self.check("nothing is left of former steps", lambda: CheckOutcome.not_evaluated(first(unknown, 5)))
+        if self.mode is Mode.APPLY:
+            forget_removed(self.hosts().selected(), self.number)
+
+    def _check_daemons(self) -> None:
+        """Record whether the declared daemons stay up, on the hosts where no step has failed."""
+        steps = [step for section in self._chapter_run.sections.started for step in section.steps]
+        failed = {step.host for step in steps if step.status == Status.FAILED}
+        declared = {host: listed for host, listed in self._declared.items() if host not in failed}
+        if outcome := self._daemons.judge(self.hosts().selected(), declared):
+            # `finish` raises for it, after it has closed the record.
+            with suppress(CheckFailed), self._chapter_run.own_cells.titled("staying up"):
+                self.check("the services and containers keep running", lambda: outcome)
 
     def _run_steps(
         self,
@@ -139,6 +167,7 @@ class Runbook(Readings):
         noting = remembering_additions(chosen.selected(), by_host, self.number) if is_noted else nullcontext()
         with run.own_cells.titled(title) as section, LiveView(self.mode, section.executions) as view, noting:
             result = view.returns(run.diagnosis.call("", lambda: call(chosen, lambda host: by_host[host.name], title)))
+        self._daemons.note(result)
         return _ShownResult.show(result) if is_kernel() else result
 
 

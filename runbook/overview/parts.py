@@ -124,7 +124,8 @@ def _add_dying_apps(status: PartStatus, cluster: ExaminedCluster) -> PartStatus:
     try:
         dying = find_dying_apps(cluster, listed_apps(cluster))
     except RunbookError:
-        return replace(status, summary=f"{status.summary}; their ended tasks could not be counted")
+        state = Severity.UNKNOWN if status.state is Severity.OK else status.state
+        return replace(status, state=state, summary=f"{status.summary}; their ended tasks could not be counted")
     if not (names := [item.app.id for item in dying if item.app.id not in status.ill]):
         return status
     summary = f"{status.summary}; {first([f'{name}: {DYING}' for name in names], NAMED)}"

@@ -16,9 +16,10 @@ from runbook.services.docker.rules import daemon as docker
 from runbook.services.docker.rules import network as docker_network
 from runbook.services.docker.rules import storage as docker_storage
 from runbook.services.marathon.rules import containers as tasks
+from runbook.services.marathon.rules.daemon import MarathonOnHost
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.rules import settings as mesos
-from runbook.services.mesos.rules.daemons import SlaveOnHost
+from runbook.services.mesos.rules.daemons import MasterOnHost, SlaveOnHost
 from runbook.services.mysql.rules import server as mysql
 from runbook.services.platform.rules import access, disks, kernel, network
 from runbook.services.registry.rules import clients as registry_clients
@@ -26,20 +27,23 @@ from runbook.services.registry.rules import server as registry
 from runbook.services.registry_web.rules import web_ui
 from runbook.services.zookeeper.rules import data as zookeeper_data
 from runbook.services.zookeeper.rules import load as zookeeper_load
+from runbook.services.zookeeper.rules.daemon import ZooKeeperOnHost
 from runbook.site.as_found import TRUST, found_on
 from runbook.views.findings import Finding, Severity
 
 VITAL_RULES: Mapping[str, tuple[Rule, ...]] = {
-    "ZooKeeper": (zookeeper_data.directory, zookeeper_load.connection_limit),
-    "masters": (mesos.of_master,),
-    "slaves": (limits.suspended(SlaveOnHost), mesos.of_slave),
+    "ZooKeeper": (zookeeper_data.directory, zookeeper_load.connection_limit, starting.dying(ZooKeeperOnHost)),
+    "masters": (mesos.of_master, starting.dying(MasterOnHost)),
+    "slaves": (limits.suspended(SlaveOnHost), mesos.of_slave, starting.dying(SlaveOnHost)),
+    "Marathon": (starting.dying(MarathonOnHost),),
     "apps": (tasks.of_tasks, tasks.suspended),
     "registry": (registry.writes, registry_clients.trust, registry_clients.way, bridged.to_registry, web_ui.lists),
     "MySQL": (mysql.data,),
     "hosts": (
         *(access.answers, disks.known_disks, disks.room, disks.writable, disks.mounted),
         *(kernel.memory, kernel.limits, kernel.forwarding, network.routes),
-        *(starting.down(DockerOnHost), limits.memory(DockerOnHost), docker.answers, docker.settings, docker.LOG),
+        *(starting.down(DockerOnHost), limits.memory(DockerOnHost), starting.dying(DockerOnHost)),
+        *(docker.answers, docker.settings, docker.LOG),
         *(docker_network.chains, docker_network.masquerading, docker_network.bridge, docker_storage.pool),
     ),
 }

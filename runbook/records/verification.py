@@ -128,16 +128,15 @@ def verify(directory: Path, chain: Chain | None = None) -> Verification:
     return result
 
 
-def is_modified(directory: Path, *, reads_journal: bool = True) -> bool:
-    """Return whether what a reader takes from a closed record was modified: `record.json`, and also the journal.
+def is_modified(directory: Path) -> bool:
+    """Return whether what a reader takes from a closed record was modified: `record.json`, or the journal.
 
     It compares two hashes, and calls `verify` only if they differ.
     """
     with contextlib.suppress(OSError, RecordError, *MALFORMED):
         data = files.read(directory / RECORD)
-        if record_json.seal(data) == files.read(directory / SEAL) and (
-            not reads_journal or fast_json.loads(data)["files"][journal.NAME] == files.digest(directory / journal.NAME)
-        ):
+        is_sealed = record_json.seal(data) == files.read(directory / SEAL)
+        if is_sealed and fast_json.loads(data)["files"][journal.NAME] == files.digest(directory / journal.NAME):
             return False
     return (
         record.is_record(directory) and os.path.lexists(directory / RECORD) and verify(directory).verdict == "modified"

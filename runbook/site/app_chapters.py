@@ -31,7 +31,7 @@ def demonstrates(site: Site, name: str) -> bool:
 
     Without `improvements.drills` it is an own app like any other.
     """
-    app = site.apps.get(name)
+    app = site.declared_apps.get(name)
     if app is None or not site.improvements.drills or site.app_needs(name) or _is_from_registry(site, app):
         return False
     return is_demonstration(name, app)
@@ -52,7 +52,7 @@ def own_apps(site: Site) -> dict[str, str]:
         app = site.apps[key]
         first = 7 if _is_from_registry(site, app) else 5 if _get_docker_image(app) and site.having("docker") else 4
         chapters[key] = max([first, *(chapters.get(name, 4) for name in site.app_needs(key))])
-        if not demonstrates(site, key):
+        if key in site.declared_apps and not demonstrates(site, key):
             own[key] = str(chapters[key])
     return own
 

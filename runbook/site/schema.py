@@ -615,6 +615,7 @@ class DumpParameters(Parameters):
 
     command: Annotated[str, Field(min_length=1)]  # a command of sh, which runs in each of its containers
     dump: Annotated[str, Field(pattern=r"^/[^\n]+$")]  # the file or directory in the container that the command writes
+    database: Annotated[str, Field(pattern=r"^/[^\n]+$")]  # the file or directory in the container that it replaces
 
 
 class BackupParameters(Parameters):
@@ -704,7 +705,7 @@ class SiteParameters(Parameters):
     # packages, ZooKeeper and images of a backup or bundle (`runbook bundle unpack`), in place of the hosts'
     # repositories and of missing files of `images` and `artifacts`; null: none
     software: LocalPath | None = None
-    # Marathon apps by id (4.3, 5.3). The default, the two demonstrations, applies only without `app_files`.
+    # Marathon apps by id (4.3, 5.3). The default, the two demonstrations, is deployed only by a call that names one.
     apps: dict[AppId, AppDefinition] = Field(default_factory=_build_demonstration_apps)
     # more apps: files, directories or globs. A file holds an app, a group, a list, or a saved answer of Marathon.
     app_files: tuple[LocalPath, ...] = ()

@@ -31,6 +31,7 @@ from runbook.site.limits import MOST_HOSTS
 from runbook.site.retired import drop_retired
 from runbook.site.roles import ROLES, Role
 from runbook.site.schema import (
+    AppDefinition,
     ArtifactParameters,
     HostParameters,
     HostSlaveParameters,
@@ -140,6 +141,13 @@ class Site(overrides.OverridableSite):
         hosts = [validate_part(HostParameters, ("hosts", position), item) for position, item in items]
         sections["hosts"] = tuple(filter(None, hosts))
         return cls.model_construct(**{name: value for name, value in sections.items() if value is not None})
+
+    @property
+    def declared_apps(self) -> Mapping[str, AppDefinition]:
+        """The `apps` that the file asks for. Without any, `apps` has the two examples, which run only on request."""
+        if self._file.gives("apps") or self._file.gives("app_files"):
+            return self.apps
+        return {key: app for key, app in self.apps.items() if self._apps.definitions.get(key) != app}
 
     def _fill_derived_values(self, file: ParameterFile, declared: DeclaredApps) -> Site:
         """Return a copy of the site with everything that is derived from the file.

@@ -21,6 +21,7 @@ from typing import Any, ClassVar
 from runbook.engine.change import Change, ChangePayload, ChangeUndo
 from runbook.engine.diff import ABSENT, before_after, compare_values
 from runbook.engine.restartable import DaemonReading, Restartable
+from runbook.engine.staying_up import Life
 from runbook.errors import StepFailed
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import HostFacts
@@ -49,6 +50,7 @@ from runbook.steps.container_host import (
 from runbook.steps.container_options import can_pass, create_options, mounts
 from runbook.steps.container_rollback import return_of
 from runbook.steps.daemons import roles_of_containers
+from runbook.steps.deaths import list_container_deaths
 from runbook.steps.images import NO_DOCKER, once_docker_answers, repository
 from runbook.steps.mounted_files import find_replaced_files, is_written
 from runbook.steps.services import LOG_LINES, steady
@@ -436,6 +438,10 @@ class Container(Restartable):
         if others := [setting for setting in settings if not setting.startswith("volume ")]:
             parts.append(f"these settings are kept: {', '.join(others)}")
         return f"{_get_container_name(inspected)} is stopped and recreated: {'; '.join(parts)}"
+
+    def list_deaths(self, host: HostFacts) -> Sequence[Life]:
+        container = named_container(host, self.name)
+        return list_container_deaths(host, container) if container else ()
 
     def read_daemon(self, host: HostFacts) -> DaemonReading:
         """Return what a rollback needs: the running container's id, name and restart policy, and the volumes."""

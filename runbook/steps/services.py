@@ -25,6 +25,7 @@ from runbook.engine.gates.request import GateRequest
 from runbook.engine.gates.tasks import TaskListing
 from runbook.engine.probes import HOST_PROCESSES
 from runbook.engine.restartable import DaemonReading, Restartable, drift_by_time
+from runbook.engine.staying_up import Life
 from runbook.engine.step import FactStateStep, check_name, check_path
 from runbook.errors import StepFailed
 from runbook.hosts.executions.execution import MAIN
@@ -38,6 +39,7 @@ from runbook.hosts.facts.units import NO_UNIT, Enablement, Unit, UnitState
 from runbook.hosts.ssh.shell import quote
 from runbook.site import Role, Site
 from runbook.steps.daemons import roles_of_names, roles_of_unit
+from runbook.steps.deaths import list_unit_deaths
 from runbook.steps.loaded import has_loaded, noting_loaded
 
 STEADY = 2.0
@@ -418,6 +420,9 @@ class Service(_ServiceBase):
         if self.gate and needs_gate and not is_approved:
             return change.with_gate(self.gate, self.consequence).listing(*self.listings)
         return change
+
+    def list_deaths(self, host: HostFacts) -> Sequence[Life]:
+        return list_unit_deaths(host, self.unit_on(host))
 
     def last_log_lines(self, host: HostFacts) -> Sequence[str]:
         """Return the messages in systemd's journal since shortly before the latest start of the service."""

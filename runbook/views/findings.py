@@ -11,7 +11,8 @@ lazy from rich.console import Console, ConsoleOptions, RenderResult
 
 from runbook.views.cells import to_typed
 from runbook.views.marks import MARKS
-lazy from runbook.views.tables import Table
+from runbook.views.tables import Table
+lazy from runbook._util.wording import plural
 
 NO_ACCESS_ID = "runbook.no-access"
 """The id of the finding that this machine could not ask a host or a service."""
@@ -223,7 +224,7 @@ class Findings:
 
     @property
     def _heading(self) -> str:
-        return f"{self.subject}: {len(self) or 'nothing'} found"
+        return f"{self.subject}: {plural(len(self), 'finding') if self.items else 'nothing found'}"
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         yield self.table if self.items else f"[green]✓[/green] {self._heading}"

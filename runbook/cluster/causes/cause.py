@@ -52,6 +52,7 @@ class KnownCause:
     ended_by: matches a log line after which the earlier ones no longer count.
     is_planned: an outage that is only a warning because it is intended. It explains what a problem would.
     follows: a lower area whose trouble explains it from any host, as the registry's explains a failed pull.
+    despite: the lower areas whose trouble cannot explain it, as a slave's does not make a task exit by itself.
 
     Hint and commands have `{names}` for the values that `finding` gets, and `SITE` for the parameter file.
     """
@@ -71,6 +72,7 @@ class KnownCause:
     is_planned: bool = False
     basis: Basis = Basis.READING
     follows: Area | None = None
+    despite: tuple[Area, ...] = ()
 
     def search(self, text: str) -> re.Match[str] | None:
         """Return the first match of `pattern`; None also for a cause without one."""

@@ -242,7 +242,7 @@ class _Run:
             filled = for_site(finding, self._cluster.site)
             if finding.command_host in self._examined:
                 filled = for_platform(filled, self._cluster.host(finding.command_host))
-            placed = PlacedFinding(filled, result.rule.area, cause.kind, cause.is_planned, cause.follows)
+            placed = PlacedFinding(filled, result.rule.area, cause.kind, cause.is_planned, cause.follows, cause.despite)
             yield RuleFinding(placed, cause.basis, result.contacts)
 
     def _list_ruled_out(self, contacts: Contacts) -> dict[Area, tuple[str, ...]]:

@@ -13,13 +13,14 @@ _URGENCY = (Severity.PROBLEM, Severity.WARNING, Severity.UNKNOWN, Severity.NOTE,
 
 @dataclass(frozen=True)
 class PlacedFinding:
-    """A finding with the area of its rule, and `kind`, `is_planned` and `follows` of its cause."""
+    """A finding with the area of its rule, and `kind`, `is_planned`, `follows` and `despite` of its cause."""
 
     finding: Finding
     area: Area
     kind: Kind
     is_planned: bool = False
     follows: Area | None = None
+    despite: tuple[Area, ...] = ()
 
     @property
     def rank(self) -> tuple[int, int, int]:
@@ -28,7 +29,7 @@ class PlacedFinding:
 
     def explains(self, other: PlacedFinding) -> bool:
         """Return whether `other` may follow from this finding, given that they concern the same place."""
-        if other.kind not in (Kind.EFFECT, Kind.SYMPTOM) or self.kind is Kind.RISK:
+        if other.kind not in (Kind.EFFECT, Kind.SYMPTOM) or self.kind is Kind.RISK or self.area in other.despite:
             return False
         if self.finding.severity in (Severity.UNKNOWN, Severity.NOTE):
             return False

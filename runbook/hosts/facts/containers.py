@@ -201,6 +201,30 @@ class DockerVolumes(DockerFact[Mapping[str, str]]):
 
 
 @dataclass(frozen=True)
+class ContainerEvent:
+    """The `start` or the end (`die`) of a container's process, in seconds since 1970."""
+
+    time: float
+    action: str
+
+
+@dataclass(frozen=True)
+class ContainerEvents(SingleFact[tuple[ContainerEvent, ...]]):
+    """The starts and ends of a container that Docker remembers, the oldest first. 1.11 keeps its last 64 events."""
+
+    id: str
+
+    program = DockerFact.program
+    # A whole second would leave out the latest events, and a time in the future is awaited.
+    script = """\
+exec docker events --since 1 --until "$(date +%s.%N)" --filter "container=$1" --filter event=start --filter event=die"""
+
+    def read(self, fetched: Fetched) -> tuple[ContainerEvent, ...]:
+        rows = (line.split()[:3] for line in fetched.out.splitlines())
+        return tuple(ContainerEvent(datetime.fromisoformat(time).timestamp(), action) for time, _, action in rows)
+
+
+@dataclass(frozen=True)
 class ContainerLog(SingleFact[LogLines]):
     """The last `count` lines that a container wrote to either stream, at most 256 KiB. `id` may be its name.
 

@@ -27,10 +27,14 @@ class LogLines:
 
     lines: tuple[str, ...] = field(repr=False)
 
+    @property
+    def entries(self) -> list[tuple[float, str]]:
+        """The uptime and the message of each line of the journal in the format `short-monotonic`."""
+        return [(float(entry[1]), entry[2]) for entry in map(_ENTRY.fullmatch, self.lines) if entry]
+
     def messages_since(self, uptime: float) -> list[str]:
-        """Return the messages from a moment on, for lines of the journal in the format `short-monotonic`."""
-        entries = filter(None, map(_ENTRY.fullmatch, self.lines))
-        return [entry[2] for entry in entries if float(entry[1]) >= uptime]
+        """Return the messages of the `entries` from a moment on."""
+        return [message for written, message in self.entries if written >= uptime]
 
     def stamped_since(self, moment: float) -> list[str]:
         """Return the messages from a moment on, in seconds since 1970, for lines of `docker logs --timestamps`.

@@ -96,7 +96,7 @@ class AppOperation(Operation):
             return f"{site.file} declares no app {name}", hint
         if action != "retire":
             return None
-        if key in site.apps:
+        if key in site.declared_apps:
             return f"{site.app_origin(key)} declares {name}, so the next apply would bring it back", "remove it there"
         if users := [app_id(other) for other in site.apps if name in site.undeclared_dependencies(other)]:
             return f"{first(users, NAMED)} depends on {name} in the parameters", "remove that dependency, and deploy"

@@ -16,7 +16,7 @@ from runbook.cluster.causes.areas import only_runs_tasks
 from runbook.cluster.causes.catalogue import all_rules
 from runbook.cluster.causes.diagnosis import WORKERS_EXAMINED, run_rules
 from runbook.cluster.cluster import Cluster
-from runbook.errors import RunbookError
+from runbook.errors import DriftFound, RunbookError
 from runbook.hosts.facts import HostFacts
 from runbook.operations.investigate.readings import LOG_KB, STREAMS, Readings, warn_of_silent
 from runbook.operations.operation import Operation
@@ -30,7 +30,7 @@ from runbook.services.mesos.model import TERMINAL
 from runbook.site.arguments import OperationArguments
 from runbook.views import plots
 from runbook.views.cells import time_cell, to_cells
-from runbook.views.findings import Finding, Findings
+from runbook.views.findings import Finding, Findings, Severity
 from runbook.views.tables import Table
 
 ROWS = 20
@@ -157,7 +157,10 @@ class Investigate(Readings, Operation):
 
     @section("7", "Findings")
     def show_findings(self) -> Findings:
-        """Return what the known causes find about the app or the host, and what explains that."""
+        """Return what the known causes find about the app or the host, and what explains that.
+
+        Raises DriftFound if one of them is a present problem, or could not be examined.
+        """
         app, host = self.arguments.app and app_id(self.arguments.app), self.arguments.host
         hosts = self._list_involved_hosts()
         servers = [server.name for server in self.site.hosts if not only_runs_tasks(server)]
@@ -173,7 +176,11 @@ class Investigate(Readings, Operation):
 
         roots = {root: effects for root, effects in diagnosis.roots.items() if any(map(is_relevant, (root, *effects)))}
         risks = tuple(filter(is_relevant, diagnosis.risks))
-        return replace(diagnosis, roots=roots, risks=risks).findings(app or host or self.site.name)
+        findings = replace(diagnosis, roots=roots, risks=risks).findings(app or host or self.site.name)
+        present = (finding for root, effects in roots.items() for finding in (root, *effects))
+        if any(finding.severity in (Severity.PROBLEM, Severity.UNKNOWN) for finding in present):
+            raise DriftFound("\n".join(root.summary for root in roots), next(iter(roots)).hint, result=findings)
+        return findings
 
     def _describe_task(self, cluster: Cluster, task: KnownTask, facts: HostFacts | None) -> list[tuple[str, str, str]]:
         """Return a row for a task's status, and one for each of its logs."""

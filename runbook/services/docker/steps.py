@@ -378,7 +378,7 @@ def _find_roles_needing_image(site: Site, key: str, tag: str) -> set[Role]:
     """Return the roles whose hosts need the image `key`, by the rules of `needed_images`."""
     uses: tuple[tuple[Role, str], ...] = (("registry", site.registry.image), ("registry_web", site.registry_web.image))
     roles: set[Role] = {role for role, image in uses if image == key}
-    of_apps = {familiar(image_of(app)) for app in site.apps.values()}
+    of_apps = {familiar(image_of(app)) for app in site.declared_apps.values()}
     has_archive = site.images[key].sha256 != UNKNOWN_SHA256
     if not roles or key == site.mysql.image or (has_archive and familiar(tag) in of_apps):
         roles.add("mesos_slave" if site.having("mesos_slave") else "docker")

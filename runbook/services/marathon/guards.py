@@ -39,9 +39,14 @@ def can_rejoin(site: Site, host: str, afresh: Afresh = Cluster) -> CheckOutcome:
 
 
 def _can_rejoin(hosts: Hosts, host: HostParameters, instances: Instances) -> CheckOutcome:
-    """Check that a new instance on `host` reaches ZooKeeper and the leading master, and the instances each other."""
+    """Check that a new instance on `host` reaches ZooKeeper and the leading master, and the instances each other.
+
+    That master must also reach each instance at its `libprocess_port`, or that instance gets no offers as the leader.
+    """
     pairs = permutations(instances.answering, 2)
     routes = [(caller, called, hosts.site.on(called).marathon.api_port) for caller, called in pairs]
     if master := master_ensemble(Cluster(hosts.site)).leader:
         routes.append((host.name, master, hosts.site.on(master).mesos.master.port))
+        ports = {name: hosts.site.on(name).marathon.libprocess_port for name in instances.answering}
+        routes += [(master, name, port) for name, port in ports.items() if port]
     return check_routes(hosts, routes, host.name)

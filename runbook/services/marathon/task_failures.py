@@ -11,10 +11,17 @@ from runbook.services.registry import docker_errors
 from runbook.views.findings import Finding
 
 BOARD = "runbook board SITE"
+SCHEDULING = (Area.MASTERS, Area.SLAVES, Area.MARATHON)
+"""The areas that start tasks. A task that runs does not need them."""
 
 
 def define_app_cause(name: str, cause: str, hint: str, source: str, kind: Kind = Kind.EFFECT) -> KnownCause:
     return KnownCause(f"app.{name}", cause, hint=hint, source=source, command=BOARD, kind=kind)
+
+
+def _define_own_end(name: str, cause: str, hint: str, source: str) -> KnownCause:
+    """Return a cause for tasks that exit by themselves."""
+    return replace(define_app_cause(name, cause, hint, source), despite=SCHEDULING)
 
 
 def _define_logged_cause(
@@ -124,7 +131,7 @@ KILLED = define_app_cause(
     "{app}, which is {mem} MB",
     "bash(1): the exit status 137 is 128 + SIGKILL",
 )
-NO_COMMAND = define_app_cause(
+NO_COMMAND = _define_own_end(
     "command-not-found",
     "the command of the app is missing or not executable",
     "correct the command of {app}, or provide that program in its image, in its sandbox or on {host}",
@@ -143,7 +150,7 @@ LOST = define_app_cause(
     "start {host} and its slave, or wait until Marathon replaces the task",
     "Mesos 0.28.0, docs/high-availability-framework-guide.md",
 )
-FAILS = define_app_cause(
+FAILS = _define_own_end(
     "tasks-fail",
     "tasks fail",
     "correct the command, settings or image of {app}; the board shows stdout and stderr of its ended tasks",

@@ -97,7 +97,7 @@ def _list_earlier_apps(site: Site) -> Iterator[App]:
     if not site.having("marathon") or not site.having("mesos_slave"):
         return
     chapters = own_apps(site)
-    for key in site.apps:
+    for key in site.declared_apps:
         app = app_of(site, key)
         if image_of(app) and chapters.get(key) != "7":
             yield app

@@ -14,6 +14,7 @@ from runbook.hosts.facts import Fact, FactUnknown, Found, Unknown
 from runbook.hosts.facts.container_files import ContainerFile, EditedPaths, LayerChanges, RegistryFiles
 from runbook.hosts.facts.containers import (
     AllContainers,
+    ContainerEvents,
     ContainerLog,
     ContainerMatches,
     DockerVolumes,
@@ -86,6 +87,7 @@ PROGRAMS = {
     CommandLines(): ("grep", "base64"),
     ConnectionFault("127.0.0.1", 1): (),  # each attempt has its own limit: see test_reaching_facts.py
     ContainerFile("abc", "/a"): ("docker",),
+    ContainerEvents("abc"): ("docker",),
     ContainerLog("abc"): ("docker", "tail"),
     ContainerMatches("abc", hours=1, pattern="x"): ("docker", "grep", "tail"),
     DaemonHelp(): ("dockerd",),

@@ -319,7 +319,7 @@ def of_steps(section: str, **values: object) -> dict[str, Case]:
 
 
 OWN = {"allowed_flags": ["logging_level"], "allowed_drop_ins": ["limits.conf"]}
-DUMPED = {"backups.before_copy": {"/web": {"command": "sync", "dump": "/a"}}}
+DUMPED = {"backups.before_copy": {"/web": {"command": "sync", "dump": "/a", "database": "/b"}}}
 TWO_HOSTS = {"hosts.2.roles": ["docker"]}
 DOCKER_ONLY = {"hosts": [{"name": "node1", "address": "192.0.2.1", "roles": ["docker"]}]}
 HTTPS = {"marathon.https_port": 8443, "mesos.slave.ports": "[8700-9000]"}
@@ -448,7 +448,7 @@ CASES: dict[str, Case] = {
     "backups.exclude": Case(["software"], backup, BACKUPS),
     **{
         f"backups.before_copy./web.{name}": Case("/bin/other", of_site(lambda site: site.backups.before_copy), DUMPED)
-        for name in ("command", "dump")  # test_backup_fates.py
+        for name in ("command", "dump", "database")  # test_backup_fates.py
     },
     "backups.pause": Case({"/web": 5}, of_site(lambda site: site.backups.pause)),  # test_backup_fates.py
     "backups.volatile": Case(["shop.j*"], of_site(volatile)),

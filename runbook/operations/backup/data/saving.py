@@ -2,7 +2,7 @@
 
 import shutil
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path, PurePosixPath
 from typing import Any
@@ -28,6 +28,8 @@ from runbook.operations.backup.data.volumes import DataOrigin
 from runbook.operations.backup.exclusions import advise_excluding, describe_excluded
 from runbook.places.files import name_databases
 from runbook.places.place import Place
+from runbook.places.system import find_above
+from runbook.site.schema import DumpParameters
 from runbook.store import BackupWriter, Entry, PartHealth
 from runbook.store.directory import StoreDirectory
 
@@ -134,7 +136,7 @@ class DataSaver:
     def _save_copy(self, writer: BackupWriter, name: AppDirectory) -> PlaceCopy:
         origin = self.fates.origins[name]
         place = self.fates.survey_again(self._places[name][0]) if origin.is_layer else self._places[name][0]
-        copy = PlaceCopy(self._hosts, origin, place, set(self._locate_dumps(name)))
+        copy = PlaceCopy(self._hosts, origin, place, self._locate(name, lambda entry: entry.dump))
         writer.add_archive(
             name.entry,
             copy.read(),
@@ -150,13 +152,14 @@ class DataSaver:
         copy.find_changes()
         return copy
 
-    def _locate_dumps(self, name: AppDirectory) -> Iterator[str]:
-        """Yield the paths in a copy's archive at which the commands of its owners write their dumps."""
+    def _locate(self, name: AppDirectory, path_of: Callable[[DumpParameters], str]) -> set[str]:
+        """Return where a copy's archive has a path of its owners' entries in `before_copy`."""
+        found = set()
         for place in self._places[name]:
             entry, inside = self._hosts.site.backups.before_copy.get(place.owner), place.volume.mounted_at
-            if entry and inside and PurePosixPath(entry.dump).is_relative_to(inside):
-                is_file = self.fates.origins[name].is_file
-                yield place.path if is_file else str(PurePosixPath(entry.dump).relative_to(inside))
+            if entry and inside and (path := PurePosixPath(path_of(entry))).is_relative_to(inside):
+                found.add(place.path if self.fates.origins[name].is_file else str(path.relative_to(inside)))
+        return found
 
     def _has_dump(self, name: AppDirectory, since: float) -> bool:
         """Return whether a container of a copy has written a dump since this time, which is in any copy."""
@@ -182,8 +185,14 @@ class DataSaver:
     def _judge_changed(self, name: AppDirectory, owners: Sequence[str], dumped: Mapping[str, float]) -> None:
         """Let a copy with a changed database count as not saved, unless an owner's command has left a dump."""
         backups, owner = self._hosts.site.backups, next((owner for owner in owners if owner in dumped), owners[0])
-        fault = f"the database in {first(name_databases(self._copies[name].changed), 3)} changed while it was copied"
-        if owner in dumped:
+        changed = name_databases(self._copies[name].changed)
+        replaced = self._locate(name, lambda entry: entry.database) if owner in dumped else set()
+        others = [path for path in changed if not find_above(path, replaced)]
+        fault = f"the database in {first(others or changed, 3)} changed while it was copied"
+        if owner in dumped and others:
+            stands_for = f"the dump of {owner} stands only for {backups.before_copy[owner].database}"
+            advice = f"{stands_for}: dump all its databases and name their directory, or use backups.pause"
+        elif owner in dumped:
             if self._has_dump(name, dumped[owner]):
                 emit_note(Note.detail(f"{name}: {fault}; the dump of {owner} stands for it"))
                 return

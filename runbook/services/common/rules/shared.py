@@ -8,7 +8,15 @@ from runbook.services.common.rules.daemon import DockerOnHost, HostDaemon
 def rules_of(kind: type[HostDaemon]) -> tuple[Rule, ...]:
     """Return the rules for one kind of daemon. What would make a start fail comes before the advice to start it."""
     of_ports = (ports.ports, network.reachable) if kind.callers else ()
-    makers = (limits.suspended, limits.memory, limits.limits, *of_ports, starting.down, starting.at_boot)
+    makers = (
+        limits.suspended,
+        limits.memory,
+        limits.limits,
+        *of_ports,
+        starting.down,
+        starting.dying,
+        starting.at_boot,
+    )
     return tuple(make(kind) for make in makers)
 
 

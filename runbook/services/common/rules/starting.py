@@ -7,14 +7,16 @@ from dataclasses import replace
 
 from runbook.cluster.causes import Kind, KnownCause
 from runbook.cluster.causes.rule import Rule
+from runbook.engine.staying_up import judge_processes
 from runbook.hosts.facts.files import PathStatus
 from runbook.hosts.facts.logs import JournalLines
-from runbook.hosts.facts.system import Platform
+from runbook.hosts.facts.system import Clock, Platform
 from runbook.hosts.facts.units import Unit
 from runbook.services.common.daemon.steps import AllowUnitStart
 from runbook.services.common.rules.daemon import ROLLOUT, HostDaemon, daemon_rule
 from runbook.services.common.rules.limits import memory_evidence
 from runbook.services.common.rules.log import errors_among, recent_lines
+from runbook.steps.deaths import list_container_deaths, list_unit_deaths
 from runbook.views.findings import Finding, Severity
 
 STOPPED = KnownCause(
@@ -74,6 +76,14 @@ NOT_EXECUTABLE = KnownCause(
     on_host="chmod +x {path}",
     source="systemd.exec(5), EXIT_EXEC",
 )
+KEEPS_DYING = KnownCause(
+    "daemon.keeps-dying",
+    "the daemon runs, but keeps dying",
+    hint="read why {program} has ended, and correct that",
+    on_host="journalctl -n 100 -u {unit}",
+    source="systemd.service(5), Restart=; docker-run(1), --restart",
+    kind=Kind.EFFECT,
+)
 NOT_AT_BOOT = KnownCause(
     "daemon.not-at-boot",
     "a reboot would leave the daemon down",
@@ -127,6 +137,23 @@ def down(kind: type[HostDaemon]) -> Rule:
     """Return the rule that tells why a kind of daemon is down."""
     rule = _explain_down_daemon(kind)
     return replace(rule, causes=(*rule.causes, *kind.blocks.values()))
+
+
+@daemon_rule("staying up", KEEPS_DYING)
+def dying(daemon: HostDaemon) -> Iterator[Finding]:
+    """Yield a problem if systemd or Docker keeps replacing a daemon that runs at this moment."""
+    if daemon.process is None:
+        return
+    container = daemon.container.details if daemon.container else None
+    if container is not None:
+        deaths = list_container_deaths(daemon.host, container)
+    else:
+        deaths = list_unit_deaths(daemon.host, daemon.unit) if daemon.unit else []
+    if evidence := deaths and judge_processes(deaths, daemon.host.need(Clock()).now):
+        finding = daemon.finding(KEEPS_DYING, evidence)
+        if container is not None:
+            finding = replace(finding, command=f"docker logs --tail 100 {shlex.quote(container.name)}")
+        yield finding
 
 
 def _find_start_block(daemon: HostDaemon) -> Finding | None:

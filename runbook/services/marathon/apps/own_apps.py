@@ -30,6 +30,7 @@ from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.apps.deployments import DeployedApp, only_scales
 from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.apps.listing import AppListing
+from runbook.services.marathon.apps.mounted import list_tasks_with_former_files
 from runbook.services.marathon.apps.next_start import require_image_at_start
 from runbook.services.marathon.apps.replacing import record_start, with_deployments
 from runbook.services.marathon.apps.room import Room
@@ -60,7 +61,8 @@ class OwnApp(DeployedApp):
     With `room`, the summary also states whether the new tasks fit. Each plan then takes from that room.
     With `listing`, a plan refuses an id that clashes with those of the listed apps.
     `alone`: no other step of the run deploys its dependencies or provides its image.
-    `outdated`: the ids of the tasks that started before their secret files were written. They are a difference.
+    `outdated`: the ids of the tasks that started before their secret files were written, or still read a mounted
+    file that has been replaced. They are a difference. `newer` names those files.
     """
 
     gated: bool = field(default=True, kw_only=True)
@@ -68,6 +70,7 @@ class OwnApp(DeployedApp):
     listing: AppListing | None = field(default=None, kw_only=True, compare=False)
     alone: bool = field(default=False, kw_only=True)
     outdated: frozenset[str] = field(default=frozenset(), kw_only=True)
+    newer: str = field(default="their secrets", kw_only=True)
 
     @property
     def dependencies(self) -> list[str]:
@@ -79,7 +82,7 @@ class OwnApp(DeployedApp):
         current, differences = super().read(client)
         if current is not None and self._needs_restart(current, differences):
             current = with_deployments(client, current)
-            differences = [*differences, AppDifference(TASKS, "older than their secrets", "up to date")]
+            differences = [*differences, AppDifference(TASKS, f"older than {self.newer}", "up to date")]
         return current, differences
 
     def _needs_restart(self, current: App, differences: Sequence[AppDifference]) -> bool:
@@ -119,7 +122,7 @@ class OwnApp(DeployedApp):
         super().validate(state)
         if self.listing is not None and state[0] is None:
             require_free_id(self.name, self.listing.by_id())
-        deployed = {app_id(key) for key in self.site.apps}
+        deployed = {app_id(key) for key in self.site.declared_apps}
         if self.site.mysql.image in self.site.images:
             deployed.add(app_id(self.site.mysql.app))
         for name in (name for name in self.dependencies if self.alone or name not in deployed):
@@ -222,6 +225,8 @@ class AppRollout:
             current = self._listing.by_id().get(step.name)
         if current and list_secret_files(step.app):
             step = replace(step, outdated=list_outdated_tasks(self._hosts, current, written))
+        if current and (tasks := list_tasks_with_former_files(self._hosts, current)):
+            step = replace(step, outdated=step.outdated | tasks, newer="a file that they mount")
         result = self._run_step(step)
         self._results += result
         has_files = list_secret_files(step.app) or (current and list_secret_files(current))
@@ -306,7 +311,7 @@ def judge_running(site: Site, apps: Sequence[App]) -> CheckOutcome:
 
 def undeclared(site: Site, apps: Iterable[str]) -> list[str]:
     """Return those of the ids `apps` that no parameter names."""
-    return sorted(set(apps) - {app_id(name) for name in (*site.apps, site.mysql.app)})
+    return sorted(set(apps) - {app_id(name) for name in (*site.declared_apps, site.mysql.app)})
 
 
 def _is_only_drift(app: App) -> bool:

@@ -1,17 +1,16 @@
-"""The one judgement of whether an app stays up. It goes by how often its tasks are replaced, whatever their status.
+"""List the deaths of tasks, and find the apps that keep dying (`engine.staying_up`).
 
-A *death* is an end of a task that nobody has asked for. Marathon remembers only the last failure of an app, and no end
-with status 0, so the leading master's ended tasks decide.
+Marathon remembers only the last failure of an app, and no end with status 0, so the master's ended tasks decide.
 """
 
 import re
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from statistics import median
 from uuid import UUID
 
 from runbook.cluster.causes import ExaminedCluster
+from runbook.engine.staying_up import PROVEN, SHORT_LIFE, Life, describe_series, find_series
 from runbook.services.marathon.apps.completeness import app_state
 from runbook.services.marathon.apps.drill_kills import find_last_restart, was_killed_by_drill
 from runbook.services.marathon.definitions import app_of_task
@@ -19,14 +18,8 @@ from runbook.services.marathon.model import AnyApp, MarathonApp, seconds
 from runbook.services.mesos.model import ClusterState, TaskRecord
 from runbook.services.mesos.questions import leader_state, slave_hosts
 
-SHORT_LIFE = 300.0
-"""The most seconds that a task runs, if its death is early."""
-DEATHS = 3
-"""So many tasks must have died early, each begun after the end of the last. One event can end all instances."""
 ENDS_ON_PURPOSE = "RUNBOOK_ENDS_ON_PURPOSE"
 """The label of an app whose tasks may end with status 0, if its value is `true`."""
-_RELAUNCH = 30.0
-"""Seconds that the start of a task and the report of its end may take."""
 _TIME_UUID = re.compile("[0-9a-f]{8}-[0-9a-f]{4}-1[0-9a-f]{3}-[0-9a-f]{4}-[0-9a-f]{12}")
 _UUID_EPOCH = 12_219_292_800
 """Seconds from 1582, when the time of a UUID begins, until 1970."""
@@ -44,12 +37,12 @@ class DyingApp:
     deaths: Sequence[TaskRecord]
 
     def __str__(self) -> str:
-        return f"{len(self.deaths)} tasks in a row ended after about {median(map(_measure_life, self.deaths)):.0f} s"
+        return describe_series([_find_life(task) for task in self.deaths], "tasks")
 
 
 def describe_death(task: TaskRecord) -> str:
     """Describe how a task has ended, such as `ended with status 0 after 8 s`."""
-    return f"{_ENDS.get(task.state, 'failed')} after {_measure_life(task):.0f} s"
+    return f"{_ENDS.get(task.state, 'failed')} after {_find_life(task).seconds:.0f} s"
 
 
 def find_failure(app: MarathonApp, now: float) -> Mapping[str, str] | None:
@@ -77,7 +70,9 @@ def list_deaths(listed: Iterable[AnyApp], read_state: Callable[[], ClusterState]
 def judge_apps(listed: Iterable[AnyApp], deaths: Deaths, now: float) -> list[DyingApp]:
     """Return the apps that keep dying. One that is suspended, or only awaits a restart, has no verdict."""
     apps = (app for app in map(MarathonApp.of, listed) if app.id in deaths and app.instances)
-    judged = (DyingApp(app, _find_series(deaths[app.id], now)) for app in apps if app_state(app) != "outdated")
+    judged = (
+        DyingApp(app, find_series(deaths[app.id], now, _find_life)) for app in apps if app_state(app) != "outdated"
+    )
     return [item for item in judged if item.deaths]
 
 
@@ -88,7 +83,7 @@ def ask_deaths(cluster: ExaminedCluster, listed: Iterable[AnyApp]) -> Deaths:
     """
     deaths = list_deaths(listed, lambda: leader_state(cluster), cluster.time)
     return {
-        name: _drop_own_kills(cluster, tasks) if _find_series(tasks, cluster.time) else tasks
+        name: _drop_own_kills(cluster, tasks) if find_series(tasks, cluster.time, _find_life) else tasks
         for name, tasks in deaths.items()
     }
 
@@ -107,13 +102,13 @@ def find_host(cluster: ExaminedCluster, task: TaskRecord) -> str:
 
 def _may_have_lost_task(app: MarathonApp, now: float) -> bool:
     staged = (seconds(task.staged_at) or 0.0 for task in app.instance_tasks)
-    is_young = now - max(staged, default=0.0) <= 2 * SHORT_LIFE + _RELAUNCH
+    is_young = now - max(staged, default=0.0) <= PROVEN
     return bool(app.instances) and (is_young or app.running < app.instances or find_failure(app, now) is not None)
 
 
 def _is_early_death(task: TaskRecord, app: MarathonApp, now: float) -> bool:
     """Return whether an ended task had the present definition, ran only briefly, and was not asked to end."""
-    if task.started is None or task.ended is None or _measure_life(task) > SHORT_LIFE:
+    if task.started is None or task.ended is None or _find_life(task).seconds > SHORT_LIFE:
         return False
     if task.ended < (seconds(app.changed_at) or 0.0):
         return False
@@ -139,29 +134,8 @@ def _find_start(task: TaskRecord) -> float:
     return UUID(found[0]).time / 1e7 - _UUID_EPOCH if found else 0.0
 
 
-def _measure_life(task: TaskRecord) -> float:
-    return (task.ended or 0.0) - _find_start(task)
-
-
-def _find_series(deaths: Iterable[TaskRecord], now: float) -> list[TaskRecord]:
-    """Return the latest series of deaths, the last one first; none if it is too short, or over.
-
-    It is over once the app has run for twice as long as those tasks did.
-    """
-    series: list[TaskRecord] = []
-    successor = now
-    for task in sorted(deaths, key=lambda task: task.ended or 0.0, reverse=True):
-        pause = successor - (task.ended or 0.0)
-        if series and pause < 0:  # it ran beside a task of the series
-            continue
-        if pause > 2 * SHORT_LIFE:
-            break
-        series.append(task)
-        successor = _find_start(task)
-    if len(series) < DEATHS:
-        return []
-    is_over = now - (series[0].ended or 0.0) > 2 * median(map(_measure_life, series[:DEATHS])) + _RELAUNCH
-    return [] if is_over else series
+def _find_life(task: TaskRecord) -> Life:
+    return Life(_find_start(task), task.ended or 0.0)
 
 
 def _drop_own_kills(cluster: ExaminedCluster, deaths: Iterable[TaskRecord]) -> list[TaskRecord]:

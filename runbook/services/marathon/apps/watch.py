@@ -8,12 +8,12 @@ from dataclasses import dataclass, field
 from runbook._util.concurrency import poll
 from runbook.cluster.causes import ExaminedCluster
 from runbook.engine.checks import CheckOutcome
+from runbook.engine.staying_up import SHORT_LIFE
 from runbook.events import emit_progress
 from runbook.services.marathon.apps.diagnose import explain_app
 from runbook.services.marathon.apps.recovery import GONE
 from runbook.services.marathon.apps.staying_up import (
     ENDS_ON_PURPOSE,
-    SHORT_LIFE,
     ask_deaths,
     describe_death,
     find_failure,

@@ -1,14 +1,12 @@
 """Tasks and what runs for them on their hosts, compared in both directions."""
 
-import re
 from collections.abc import Iterator
 
 from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, host_rule
 from runbook.cluster.cluster import question
 from runbook.hosts.facts import HostFacts
-from runbook.hosts.facts.containers import ContainerDetails, running_containers
 from runbook.hosts.facts.processes import TASK_ID, Process, Processes
-from runbook.places.containers import TASK_PREFIX
+from runbook.services.marathon.apps.mounted import list_task_containers
 from runbook.services.marathon.model import MarathonApp, MarathonTask, seconds
 from runbook.services.marathon.questions import listed_apps
 from runbook.services.marathon.task_failures import BOARD
@@ -66,7 +64,7 @@ SUSPENDED = KnownCause(
 @host_rule(Area.APPS, "orphaned containers", ORPHAN, foresees=True)
 def orphans(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find Mesos' containers whose task is unknown to the leader or ended over 60 s ago, if the slave is connected."""
-    containers = _list_task_containers(host)
+    containers = list_task_containers(host)
     if not containers:
         return
     state, names = leader_state(cluster), slave_hosts(cluster)
@@ -93,7 +91,7 @@ def of_tasks(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     tasks = docker_tasks(cluster, host)
     if not tasks:
         return
-    containers = dict(_list_task_containers(host))
+    containers = dict(list_task_containers(host))
     for task in tasks:
         container = containers.get(task.id)
         if container and container.inspected["State"].get("Paused"):
@@ -108,7 +106,7 @@ def of_tasks(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
 def mounted_files(cluster: ExaminedCluster, host: HostFacts) -> Iterator[Finding]:
     """Find the running Docker tasks of a host that mount a single file which has been replaced since their start."""
     tasks = docker_tasks(cluster, host)
-    containers = dict(_list_task_containers(host)) if tasks else {}
+    containers = dict(list_task_containers(host)) if tasks else {}
     for task in (task for task in tasks if task.id in containers):
         if paths := find_replaced_files(host, containers[task.id]):
             yield FORMER_FILE.finding(task.app, f"{host.name}: {', '.join(paths)}", involves=[host.name])
@@ -153,15 +151,3 @@ def tasks_by_host(cluster: ExaminedCluster) -> dict[str, list[tuple[MarathonApp,
 def _is_docker(app: MarathonApp) -> bool:
     """Return whether Docker runs the tasks of an app: Mesos' own containerizer takes images too."""
     return bool(app.image) and (app.raw.get("container") or {}).get("type", "DOCKER") == "DOCKER"
-
-
-def _list_task_containers(host: HostFacts) -> list[tuple[str, ContainerDetails]]:
-    """Return the running containers that Mesos has started, each with the id of its task."""
-    listed = running_containers(host) or {}
-    containers = host.existing(fact for row, fact in listed.items() if row.name.startswith(TASK_PREFIX))
-    return [(task, container) for container in containers if (task := _find_task_id(container))]
-
-
-def _find_task_id(container: ContainerDetails) -> str:
-    executors = re.findall(r"/executors/([^/]+)/runs/", " ".join(container.mounts.values()))
-    return container.environment.get(TASK_ID) or next(iter(executors), "")

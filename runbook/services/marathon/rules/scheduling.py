@@ -19,7 +19,7 @@ from runbook.services.marathon.definitions import app_of_task
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.questions import instance_views, listed_apps
 from runbook.services.marathon.rules.apps import SANDBOXES, last_failure
-from runbook.services.marathon.task_failures import BOARD
+from runbook.services.marathon.task_failures import BOARD, SCHEDULING
 from runbook.services.mesos.model import FAILED, MesosAmounts, SlaveRecord, TaskRecord
 from runbook.services.mesos.questions import leader_state, slave_hosts
 from runbook.views.findings import Finding, Severity
@@ -60,6 +60,7 @@ KEEPS_DYING = replace(
     cause="an app runs, but its tasks keep dying",
     kind=Kind.EFFECT,
     severity=Severity.PROBLEM,
+    despite=SCHEDULING,
 )
 
 

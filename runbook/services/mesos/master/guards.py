@@ -1,6 +1,6 @@
 """The preconditions of every start, restart and stop of a master."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import permutations
@@ -12,12 +12,12 @@ from runbook.engine.targets import READ_ONLY_HINT
 from runbook.errors import ServiceError, StepFailed
 from runbook.hosts.presence import Presence
 from runbook.services.common.deployments import before_interruption
-from runbook.services.common.links import check_routes
+from runbook.services.common.links import Route, check_routes
 from runbook.services.mesos.configuration import HostSettings, settings_in_place
 from runbook.services.mesos.ensemble import MasterEnsemble
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.master.checks import catching_up
-from runbook.services.mesos.questions import flags_in_use, master_ensemble
+from runbook.services.mesos.questions import flags_in_use, leader_state, master_ensemble, slave_hosts
 from runbook.site import Site
 from runbook.site.as_found import found_flags
 from runbook.steps.services import interrupts, starts
@@ -36,7 +36,7 @@ def with_votes(site: Site, ensemble: MasterEnsemble, afresh: Afresh = Cluster) -
 def can_rejoin(site: Site, host: str, afresh: Afresh = Cluster) -> CheckOutcome:
     """Check that a new master on `host` reaches ZooKeeper, and the masters each other. Pass if `host` has none now.
 
-    If it leads, Marathon's hosts must also reach each master that may follow it.
+    If it leads, each master that may follow it also needs its connections with the slaves and with Marathon.
     """
     with afresh(site) as cluster:
         ensemble = master_ensemble(cluster, probes=True)
@@ -44,9 +44,23 @@ def can_rejoin(site: Site, host: str, afresh: Afresh = Cluster) -> CheckOutcome:
             return CheckOutcome(True, f"{host} has no connection to lose")
         ports = {master: site.on(master).mesos.master.port for master in ensemble.answering}
         routes = [(caller, master, ports[master]) for caller, master in permutations(ports, 2)]
-        schedulers = site.having("marathon") if host == ensemble.leader else ()
-        of_schedulers = [(caller.name, master, ports[master]) for caller in schedulers for master in ports]
-        return check_routes(cluster.hosts, routes, host, if_up=of_schedulers)
+        of_leader = _list_routes_of_leader(cluster, ports) if host == ensemble.leader else []
+        return check_routes(cluster.hosts, routes, host, if_up=of_leader)
+
+
+def _list_routes_of_leader(cluster: Cluster, masters: Mapping[str, int]) -> list[Route]:
+    """Return the routes that each of these masters needs as the leader. `masters` has their ports. Raises ServiceError.
+
+    Each slave and framework connects to a new leader, which opens its own connection to them (`link` in Mesos 0.28,
+    src/master/master.cpp). Without `libprocess_port`, Marathon's port is not known in advance.
+    """
+    site, names = cluster.site, slave_hosts(cluster)
+    peers = [(host.name, site.on(host.name).marathon.libprocess_port) for host in site.having("marathon")]
+    for slave in leader_state(cluster).slaves:
+        if slave.active and slave.hostname in names:
+            peers.append((names[slave.hostname], int(slave.pid.rpartition(":")[2] or 0)))
+    to_master = [(peer, master, port) for peer, _ in peers for master, port in masters.items()]
+    return to_master + [(master, peer, port) for peer, port in peers for master in masters if port]
 
 
 @dataclass(frozen=True)

@@ -192,7 +192,7 @@ def test_a_layer_is_saved_without_its_logs(part, docker, tree, store, visible):
 def test_a_layer_is_listed_again_for_its_copy(part, docker, store):
     (directory := docker.add("level") / "db").mkdir()
     (directory / "000005.ldb").write_text("rows")
-    entry = DumpParameters(command=f"cd {quote(str(directory))}; mv 000005.ldb 000009.ldb", dump="/db")
+    entry = DumpParameters(command=f"cd {quote(str(directory))}; mv 000005.ldb 000009.ldb", dump="/db", database="/db")
     backup = saved(with_backups(part, before_copy={"container:level": entry}), store)
     assert (backup.manifest.complete, b"000009.ldb" in backup.read(backup.names("data/")[0])) == (True, True)
 
@@ -283,15 +283,17 @@ def test_a_pause_ends_with_its_time(part, docker, notes, store):
 
 
 @pytest.mark.parametrize(
-    ("command", "reason"),
+    ("command", "database", "reason"),
     [
-        ("cp notebook dump", None),
-        ("true", "has not written /data/dump"),
-        ("echo no room >&2; false; cp notebook dump", "no room"),
+        ("cp notebook dump", "/data/notebook", None),
+        ("cp notebook dump", "/data", None),
+        ("cp notebook dump", "/data/other", "stands only for /data/other"),
+        ("true", "/data/notebook", "has not written /data/dump"),
+        ("echo no room >&2; false; cp notebook dump", "/data/notebook", "no room"),
     ],
 )
-def test_a_command_must_leave_a_dump(part, notes, store, emitted, command, reason):
-    entry = DumpParameters(command=f"cd {quote(str(notes.parent))}; {command}", dump="/data/dump")
+def test_a_command_must_leave_a_dump_of_the_changed_database(part, notes, store, emitted, command, database, reason):
+    entry = DumpParameters(command=f"cd {quote(str(notes.parent))}; {command}", dump="/data/dump", database=database)
     part = with_backups(part, before_copy={"container:notes": entry})
     manifest = saved(part, store).manifest
     assert manifest.complete if reason is None else reason in manifest.shortcomings["data"]
