@@ -19,7 +19,7 @@ from runbook.hosts.facts.disks import Disk
 from runbook.hosts.facts.fact import Fetched
 from runbook.hosts.facts.host import FactBatch
 from runbook.hosts.facts.system import ProgramPath, ReaderId
-from runbook.services.marathon.task_failures import PULL_FAILS
+from runbook.services.marathon.task_failures import FAILS, PULL_FAILS
 from runbook.site import Site
 from runbook.views.findings import Finding, Severity
 
@@ -258,6 +258,15 @@ def test_only_a_planned_outage_is_a_warning_that_explains_effects(
     drained = cluster_rule(Area.SLAVES, "drained", known)(lambda _: [known.finding("node2", "seen")])
     result = search(drained, always(Area.APPS, Kind.EFFECT, "lost", "/web", "node2"))
     assert [root.cause for root in result.roots] == roots
+
+
+def test_a_frozen_slave_does_not_explain_a_task_that_exits_by_itself() -> None:
+    fails = PlacedFinding(
+        Finding("/web", "exits", "", "", involves=("node2",)), Area.APPS, FAILS.kind, despite=FAILS.despite
+    )
+    slave, disk = (PlacedFinding(Finding("node2", "bad", "", ""), area, Kind.ROOT) for area in (Area.SLAVES, Area.HOST))
+    assert with_consequences([slave, fails]) == {slave: [], fails: []}
+    assert with_consequences([disk, fails]) == {disk: [fails]}
 
 
 def test_a_trouble_of_the_registrys_host_explains_a_pull_only_through_the_registry() -> None:

@@ -308,3 +308,14 @@ def test_every_modification_is_reported(outputs: Path) -> None:
                 assert not all_intact(), place
                 done += 1
     assert all_intact()
+
+
+@pytest.mark.parametrize("words", [["list"], ["list", "--changed"], ["show", "last"]])
+def test_each_reader_flags_an_edited_journal(outputs: Path, monkeypatch: pytest.MonkeyPatch, words: list[str]) -> None:
+    monkeypatch.chdir(outputs.parent)
+    assert CliRunner().invoke(main, ["record", *words]).exit_code == 0
+    journal = record.all_of(outputs)[-1] / "journal.jsonl"
+    journal.chmod(0o600)
+    journal.write_text(journal.read_text().replace("node1", "node9"))
+    result = CliRunner().invoke(main, ["record", *words])
+    assert (result.exit_code, "was modified" in result.output) == (1, True)
