@@ -19,9 +19,12 @@ _LINES = 60
 _RESTARTS = re.compile(r"scheduling restart|Scheduled restart job")
 
 
-def list_unit_deaths(host: HostFacts, unit: UnitState) -> list[Life]:
-    """Return the latest deaths of a service, the last one last. Raises FactUnknown."""
-    if unit.properties.get("Restart", "no") == "no" or unit.properties.get("NRestarts") == "0":
+def list_unit_deaths(host: HostFacts, unit: UnitState, least: int = 1) -> list[Life]:
+    """Return the latest deaths of a service, the last one last; none if it counts fewer than `least`.
+
+    Raises FactUnknown.
+    """
+    if unit.properties.get("Restart", "no") == "no" or int(unit.properties.get("NRestarts", least)) < least:
         return []
     clock = host.need(Clock())
     if unit.is_stopped or clock.uptime - unit.active_since > PROVEN:

@@ -11,6 +11,7 @@ from runbook.cli import main
 from runbook.errors import ParameterError, StepFailed
 from runbook.operations.members.transition import Transition
 from runbook.site import Site
+from tests.support.samples.demonstrations import WITH_DEMONSTRATIONS
 
 NOTEBOOKS = Path(__file__).parents[3] / "notebooks"
 LETTERS = {"z": "zookeeper", "m": "mesos_master", "s": "mesos_slave", "a": "marathon", "d": "docker", "r": "registry"}
@@ -76,7 +77,9 @@ def test_wrong_parameter_leaves_no_record(
     monkeypatch.chdir(tmp_path)
     name, *values = words.split()
     options = ["--notebooks", str(NOTEBOOKS), "--outputs", "outputs", *(f"-p{value}" for value in values)]
-    result = CliRunner().invoke(main, ["operate", name, write(tmp_path / "site.yml", THREE), *options])
+    result = CliRunner().invoke(
+        main, ["operate", name, write(tmp_path / "site.yml", THREE, WITH_DEMONSTRATIONS), *options]
+    )
     assert (result.exit_code, result.output.count(message)) == (2, 1), result.output
     assert not (tmp_path / "outputs").exists()
 

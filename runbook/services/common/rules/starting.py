@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from runbook.cluster.causes import Kind, KnownCause
 from runbook.cluster.causes.rule import Rule
-from runbook.engine.staying_up import judge_processes
+from runbook.engine.staying_up import DEATHS, judge_processes
 from runbook.hosts.facts.files import PathStatus
 from runbook.hosts.facts.logs import JournalLines
 from runbook.hosts.facts.system import Clock, Platform
@@ -80,7 +80,7 @@ KEEPS_DYING = KnownCause(
     "daemon.keeps-dying",
     "the daemon runs, but keeps dying",
     hint="read why {program} has ended, and correct that",
-    on_host="journalctl -n 100 -u {unit}",
+    on_host="journalctl -n 50 --no-pager -u {unit}",
     source="systemd.service(5), Restart=; docker-run(1), --restart",
     kind=Kind.EFFECT,
 )
@@ -148,11 +148,11 @@ def dying(daemon: HostDaemon) -> Iterator[Finding]:
     if container is not None:
         deaths = list_container_deaths(daemon.host, container)
     else:
-        deaths = list_unit_deaths(daemon.host, daemon.unit) if daemon.unit else []
+        deaths = list_unit_deaths(daemon.host, daemon.unit, DEATHS) if daemon.unit else []
     if evidence := deaths and judge_processes(deaths, daemon.host.need(Clock()).now):
         finding = daemon.finding(KEEPS_DYING, evidence)
         if container is not None:
-            finding = replace(finding, command=f"docker logs --tail 100 {shlex.quote(container.name)}")
+            finding = replace(finding, command=f"docker logs --tail 50 {shlex.quote(container.name)}")
         yield finding
 
 

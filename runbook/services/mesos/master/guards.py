@@ -17,6 +17,7 @@ from runbook.services.mesos.configuration import HostSettings, settings_in_place
 from runbook.services.mesos.ensemble import MasterEnsemble
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.master.checks import catching_up
+from runbook.services.mesos.model import SlaveRecord
 from runbook.services.mesos.questions import flags_in_use, leader_state, master_ensemble, slave_hosts
 from runbook.site import Site
 from runbook.site.as_found import found_flags
@@ -44,19 +45,22 @@ def can_rejoin(site: Site, host: str, afresh: Afresh = Cluster) -> CheckOutcome:
             return CheckOutcome(True, f"{host} has no connection to lose")
         ports = {master: site.on(master).mesos.master.port for master in ensemble.answering}
         routes = [(caller, master, ports[master]) for caller, master in permutations(ports, 2)]
-        of_leader = _list_routes_of_leader(cluster, ports) if host == ensemble.leader else []
+        of_leader = []
+        if host == ensemble.leader:
+            of_leader = _list_routes_of_leader(site, ports, leader_state(cluster).slaves, slave_hosts(cluster))
         return check_routes(cluster.hosts, routes, host, if_up=of_leader)
 
 
-def _list_routes_of_leader(cluster: Cluster, masters: Mapping[str, int]) -> list[Route]:
-    """Return the routes that each of these masters needs as the leader. `masters` has their ports. Raises ServiceError.
+def _list_routes_of_leader(
+    site: Site, masters: Mapping[str, int], slaves: Sequence[SlaveRecord], names: Mapping[str, str]
+) -> list[Route]:
+    """Return the routes that each of these masters needs as the leader. `masters` has their ports.
 
     Each slave and framework connects to a new leader, which opens its own connection to them (`link` in Mesos 0.28,
     src/master/master.cpp). Without `libprocess_port`, Marathon's port is not known in advance.
     """
-    site, names = cluster.site, slave_hosts(cluster)
     peers = [(host.name, site.on(host.name).marathon.libprocess_port) for host in site.having("marathon")]
-    for slave in leader_state(cluster).slaves:
+    for slave in slaves:
         if slave.active and slave.hostname in names:
             peers.append((names[slave.hostname], int(slave.pid.rpartition(":")[2] or 0)))
     to_master = [(peer, master, port) for peer, _ in peers for master, port in masters.items()]

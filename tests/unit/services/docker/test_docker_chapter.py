@@ -16,6 +16,7 @@ from tests.support.doubles.marathon import marathon_site
 from tests.support.doubles.marathon import parameters as fake_parameters
 from tests.support.models.given_facts import files_shown, on_hosts
 from tests.support.running.opening import opener
+from tests.support.samples.demonstrations import WITH_DEMONSTRATIONS
 
 Open = Callable[..., DockerHosts]
 
@@ -61,7 +62,7 @@ def test_app_is_skipped_on_a_site_without_marathon(open_chapter: Open, mode: str
 
 @pytest.mark.parametrize(("mode", "verdict"), [("plan", Verdict.NOT_EVALUATED), ("verify", Verdict.FAILS)])
 def test_containers_are_unknown_if_marathon_does_not_answer(open_chapter: Open, mode: str, verdict: Verdict) -> None:
-    chapter = open_chapter(UNREACHABLE, mode)
+    chapter = open_chapter(UNREACHABLE + WITH_DEMONSTRATIONS, mode)
     result = chapter.check_app_output()
     assert result.verdict is verdict
     assert "marathon on node1" in result.outcome.text

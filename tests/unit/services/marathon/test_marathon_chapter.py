@@ -27,6 +27,7 @@ from runbook.services.mesos.model import ClusterState
 from runbook.site.schema import ImprovementParameters
 from tests.support.doubles.drill_notes import keep_notes_in_memory
 from tests.support.doubles.marathon import DRILLS, FakeMarathon, marathon_site, parameters
+from tests.support.samples.demonstrations import WITH_DEMONSTRATIONS
 
 Json = dict[str, Any]
 HELLO = {"id": "hello", "cmd": "nc -l $PORT", "cpus": 0.1, "mem": 16, "instances": 1}
@@ -43,7 +44,7 @@ class Opener:
 
     def __call__(self, mode: str, more: str = "", yes: bool = False) -> MarathonChapter:
         file = self.directory / "site.yml"
-        file.write_text(parameters(self.port) + DRILLS + more)
+        file.write_text(parameters(self.port) + DRILLS + more + WITH_DEMONSTRATIONS * ("apps:" not in more))
         self.chapter = MarathonChapter.open(file, mode, approve_all=yes)
         return self.chapter
 

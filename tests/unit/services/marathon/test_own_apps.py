@@ -51,6 +51,7 @@ from runbook.site.app_chapters import own_apps
 from tests.support.doubles.drill_notes import keep_notes_in_memory
 from tests.support.doubles.marathon import DRILLS, FakeMarathon, marathon_site, parameters
 from tests.support.samples.capacity import capacity_of
+from tests.support.samples.demonstrations import DEMONSTRATIONS
 from tests.support.samples.marathon_answers import VERSION, task
 
 Json = dict[str, Any]
@@ -359,12 +360,20 @@ def test_more_instances_need_no_gate_and_send_nothing_else(cluster: Cluster) -> 
     assert update_of(desired, differences(desired, desired | {"instances": 1})) == {"id": "/web", "instances": 3}
 
 
-def test_the_default_app_replaces_an_own_hello_only_behind_the_gate(cluster: Cluster) -> None:
+def test_a_declared_demonstration_replaces_an_own_hello_only_behind_the_gate(cluster: Cluster) -> None:
     cluster.has({"hello": app()})
     with pytest.raises(GateRefused, match="restarts 1 task"):
-        cluster.open("apply", None).deploy_app()
-    assert cluster.open("apply", None).scale_app(instances=4).counts == {Status.SKIPPED: 1}
+        cluster.open("apply", DEMONSTRATIONS).deploy_app()
+    assert cluster.open("apply", DEMONSTRATIONS).scale_app(instances=4).counts == {Status.SKIPPED: 1}
     assert cluster.changes == []
+
+
+def test_a_file_without_apps_starts_a_demonstration_only_by_name(cluster: Cluster) -> None:
+    assert not cluster.open("apply", None).deploy_own_apps().having(Status.CHANGED)
+    cluster.open("apply", None).deploy_app()
+    assert "/hello" not in cluster.fake.apps
+    cluster.open("apply", None).deploy_app("hello")
+    assert "/hello" in cluster.fake.apps
 
 
 def test_a_plan_adds_up_what_the_apps_need(cluster: Cluster) -> None:
@@ -539,7 +548,7 @@ def test_an_app_whose_deployment_is_not_selected_fails_no_apply(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv(SCOPE_VARIABLE, scope.Scope.of_options({"hosts": "node1"}).environment()[SCOPE_VARIABLE])
-    result = cluster.open("apply", None).check_app_answers()
+    result = cluster.open("apply", DEMONSTRATIONS).check_app_answers()
     assert result.outcome.text == "not selected: the deployment of the app; there is no app /hello"
 
 
