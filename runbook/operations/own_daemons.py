@@ -9,7 +9,7 @@ from runbook._util.wording import first
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.first_pass import require_fresh_facts
 from runbook.engine.hosts import Hosts
-from runbook.engine.modes import Status
+from runbook.engine.modes import Mode, Status
 from runbook.engine.restartable import Restartable, as_daemon
 from runbook.engine.results import StepResult
 from runbook.engine.staying_up import judge_processes
@@ -24,14 +24,24 @@ _HINT = "read its log with `journalctl -u NAME` or `docker logs NAME` on that ho
 
 @dataclass
 class OwnDaemons:
-    """The daemons that a notebook has declared. `_changed`: by host and label, when a step last changed one."""
+    """The daemons that a notebook has declared, by host and label.
 
+    `_began`: when the call began that has last changed one; `_changed`: when it ended. `_ran`: those that a step has
+    left running.
+    """
+
+    _began: dict[tuple[str, str], float] = field(default_factory=dict)
     _changed: dict[tuple[str, str], float] = field(default_factory=dict)
+    _ran: set[tuple[str, str]] = field(default_factory=set)
 
-    def note(self, results: Iterable[StepResult]) -> None:
-        """Remember which steps have just changed something."""
-        changed = (result for result in results if result.status is Status.CHANGED)
-        self._changed |= {(result.host, result.step): time.monotonic() for result in changed}
+    def note(self, results: Iterable[StepResult], began: float) -> None:
+        """Remember the results of a call that has just ended. `began` is a value of `time.monotonic`."""
+        for result in results:
+            key = result.host, result.step
+            if result.status in (Status.OK, Status.CHANGED):
+                self._ran.add(key)
+            if result.status is Status.CHANGED:
+                self._began[key], self._changed[key] = began, time.monotonic()
 
     def judge(self, hosts: Hosts, steps: Mapping[str, Sequence[FactStep]]) -> CheckOutcome | None:
         """Watch the changed daemons among `steps` together, and judge all. None if all stay up unchanged."""
@@ -42,7 +52,7 @@ class OwnDaemons:
         left = max((limit - (time.monotonic() - moment) for moment in changes), default=0.0)
 
         def list_faults() -> list[str]:
-            if changes:
+            if hosts.mode is Mode.APPLY:
                 require_fresh_facts()
             answers = hosts.only(*daemons).examine(lambda host: list(self._list_faults(host, daemons[host.name])))
             faults = {host: [str(found)] if isinstance(found, Unknown) else found for host, found in answers.items()}
@@ -65,15 +75,15 @@ class OwnDaemons:
                 yield f"could not tell whether {daemon.label} keeps running: {error.cause}"
 
     def _find_fault(self, host: HostFacts, daemon: Restartable) -> str:
-        changed = self._changed.get((host.name, daemon.label))
-        if changed is not None and not daemon.read_daemon(host).instance:
-            return "has ended after its start"
+        key = host.name, daemon.label
+        if key in self._ran and not daemon.read_daemon(host).instance:
+            return "has ended"
         if not (deaths := daemon.list_deaths(host)):
             return ""
         now = host.need(Clock()).now
         if evidence := judge_processes(deaths, now):
             return f"keeps dying: {evidence}"
-        if changed is not None and now - deaths[-1].ended < time.monotonic() - changed:
+        if key in self._began and now - deaths[-1].ended < time.monotonic() - self._began[key]:
             return f"has ended after {deaths[-1].seconds:.0f} s, and was started again"
         return ""
 

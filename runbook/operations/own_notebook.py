@@ -1,6 +1,7 @@
 """`Runbook`: a notebook of the user's own, whose cells declare steps. It needs no class."""
 
 import re
+import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import nullcontext, suppress
@@ -163,11 +164,12 @@ class Runbook(Readings):
         title = name or first(list(labels), 3) or "no steps"
         for host, listed in by_host.items():
             self._declared[host] += listed
+        began = time.monotonic()
         is_noted = self.number.isdecimal() and self.mode is Mode.APPLY
         noting = remembering_additions(chosen.selected(), by_host, self.number) if is_noted else nullcontext()
         with run.own_cells.titled(title) as section, LiveView(self.mode, section.executions) as view, noting:
             result = view.returns(run.diagnosis.call("", lambda: call(chosen, lambda host: by_host[host.name], title)))
-        self._daemons.note(result)
+        self._daemons.note(result, began)
         return _ShownResult.show(result) if is_kernel() else result
 
 

@@ -5,6 +5,7 @@ Sources: systemd 219, src/core/service.c (`service_enter_restart`); docker-event
 """
 
 import re
+from datetime import datetime
 from itertools import pairwise
 
 from runbook.engine.staying_up import PROVEN, Life
@@ -31,15 +32,18 @@ def list_unit_deaths(host: HostFacts, unit: UnitState, least: int = 1) -> list[L
         return []
     selection = ("-b", "-n", str(_LINES), "_PID=1", f"UNIT={unit.id}")
     deaths: list[Life] = []
-    began = None
+    began, is_scheduled = None, False
     for uptime, message in host.need(JournalLines(selection, _LINES, "short-monotonic")).entries:
         if message.startswith("Started "):
-            if began is not None:  # systemd has not scheduled this start, so someone has requested it
+            if not is_scheduled:  # so it was requested
                 deaths.clear()
-            began = clock.booted + uptime
-        elif began is not None and _RESTARTS.search(message):
-            deaths.append(Life(began, clock.booted + uptime))
-            began = None
+            began, is_scheduled = clock.booted + uptime, False
+        elif message.startswith("Failed to start "):
+            is_scheduled = False
+        elif _RESTARTS.search(message):
+            if began is not None:
+                deaths.append(Life(began, clock.booted + uptime))
+            began, is_scheduled = None, True
     return deaths
 
 
@@ -50,4 +54,6 @@ def list_container_deaths(host: HostFacts, container: ContainerDetails) -> list[
         return []
     # Docker 1.11 may report no start after a death. The end of the former process then stands for it.
     events = pairwise(host.need(ContainerEvents(container.id)))
-    return [Life(former.time, event.time) for former, event in events if event.action == "die"][-restarts:]
+    deaths = [Life(former.time, event.time) for former, event in events if event.action == "die"][-restarts:]
+    # A busy Docker has forgotten when that process began.
+    return deaths or [Life(datetime.fromisoformat(container.inspected["Created"]).timestamp(), container.started)]

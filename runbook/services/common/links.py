@@ -159,19 +159,20 @@ def try_routes(hosts: Hosts, routes: Iterable[Route]) -> TriedRoutes:
 def check_routes(hosts: Hosts, routes: Collection[Route], client: str, if_up: Collection[Route] = ()) -> CheckOutcome:
     """Check that all `routes` are open, and that the host `client` reaches a member of ZooKeeper.
 
-    `if_up`: further routes, whose callers may be down. They count only if they can be tried; the outcome names
-    the callers of the others.
+    `if_up`: further routes, with hosts that may be down. They do not count for a host from which they cannot be
+    tried; the outcome names it.
     """
     site = hosts.site
     to_zookeeper = {(client, member.name, site.zookeeper.client_port): None for member in site.having("zookeeper")}
     tried = try_routes(hosts, [*routes, *if_up, *to_zookeeper])
     excused = tried.untried.keys() & set(if_up).difference(routes)
-    tried = tried.without(excused)
+    down = {caller for caller, _, _ in excused}
+    tried = tried.without(excused | {route for route in if_up if route[1] in down}.difference(routes))
     if to_zookeeper.keys() - {link.route for link in tried.blocked} - tried.untried.keys():
         tried = tried.without(to_zookeeper)
     outcome = tried.judge()
     if outcome.holds and excused:
-        callers = first(sorted({caller for caller, _, _ in excused}), 5)
+        callers = first(sorted(down), 5)
         return CheckOutcome(True, f"could not try the connections from {callers}; none of the others is blocked")
     return outcome
 

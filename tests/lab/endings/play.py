@@ -92,7 +92,7 @@ class Play:
     def _define_app(self, scene):
         paths = [f"{scene.home}/{part}" for part in ("conf", "log")]
         volumes = [{"hostPath": path, "containerPath": path, "mode": "RW"} for path in paths]
-        check = {"protocol": "COMMAND", "command": {"value": f"test -e /tmp/{scene.name}"}, "intervalSeconds": 1}
+        check = {"protocol": "TCP", "intervalSeconds": 2, "timeoutSeconds": 1}
         return {
             "cmd": scene.command,
             "cpus": 0.05,
@@ -113,7 +113,7 @@ class Play:
         }
         self._on_node("\n".join(removals[scene.kind].format(api=api, name=scene.name) for scene in self.scenes))
         self._on_node(f"timeout 60 sh -c 'until curl -s {api}/deployments | grep -qx \"\\[ *\\]\"; do sleep 1; done'")
-        self._on_node("rm -rf /srv/scene-* /tmp/scene-* /var/lib/runbook/added /var/lib/runbook/loaded/scene-*")
+        self._on_node("rm -rf /srv/scene-* /var/lib/runbook/added /var/lib/runbook/loaded/scene-*")
 
     def _on_node(self, script):
         return self.lab.exec(self.lab.node(NODE), script).stdout

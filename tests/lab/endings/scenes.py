@@ -33,7 +33,9 @@ class Scene:
     @property
     def command(self):
         """What the owner runs. A container has the host's paths."""
-        lives = f"touch /tmp/{self.name}; sleep {self.life}; rm /tmp/{self.name}"
+        lives = f"sleep {self.life}"
+        if self.has_check:
+            lives = f"httpd -f -p $PORT0 & {lives}; kill $!"
         return f"cat {self.home}/conf >> {self.home}/log/starts; {lives}; {_ENDS.get(self.end, 'exit 0')}"
 
 

@@ -88,7 +88,10 @@ def test_every_recording_is_replayed(recordings: dict[str, ClusterRecording]) ->
 @pytest.mark.parametrize("name", WELL)
 def test_cluster_that_is_well_has_no_finding(name: str, replayed: Replayed) -> None:
     site = replayed(name)
-    assert ClusterStatus.ask(site, explain=True).state is Severity.OK
+    parts = ClusterStatus.ask(site, explain=True).parts
+    # The recordings lack systemd's own messages, which are read for a young daemon.
+    unwell = [part for part in parts if part.state is not Severity.OK]
+    assert all(part.state is Severity.UNKNOWN and f"journalctl: {NOT_RECORDED}" in part.summary for part in unwell)
     assert daily_findings(site) == []
 
 

@@ -1,12 +1,13 @@
 """Services and containers that keep dying, by what systemd and Docker report."""
 
+import time
 from dataclasses import replace
 from datetime import UTC, datetime
 from types import SimpleNamespace
 
 import pytest
 
-from runbook.engine.modes import Status
+from runbook.engine.modes import Mode, Status
 from runbook.engine.results import StepResult
 from runbook.engine.staying_up import judge_processes
 from runbook.hosts.facts import Unknown
@@ -35,9 +36,11 @@ def live_through(starts, message=OF_219, last_runs=1):
 
 def judge(host, *, has_changed=False):
     daemons = OwnDaemons()
-    daemons.note([StepResult("node1", WEB.label, Status.CHANGED if has_changed else Status.OK, "")])
+    daemons.note([StepResult("node1", WEB.label, Status.CHANGED if has_changed else Status.OK, "")], time.monotonic())
     chosen = SimpleNamespace(examine=lambda read: {"node1": read(host.facts())})
-    hosts = SimpleNamespace(site=SimpleNamespace(marathon=SimpleNamespace(watch_seconds=0)), only=lambda *_: chosen)
+    hosts = SimpleNamespace(
+        mode=Mode.VERIFY, site=SimpleNamespace(marathon=SimpleNamespace(watch_seconds=0)), only=lambda *_: chosen
+    )
     return daemons.judge(hosts, {"node1": [WEB]})
 
 
@@ -63,8 +66,19 @@ def test_other_restarts_are_no_series(host):
 
 def test_after_a_change_one_death_is_too_many():
     assert "has ended after 8 s" in judge(live_through(["asked", "auto"], last_runs=0), has_changed=True).text
-    assert "has ended after its start" in judge(ModelHost().unit("web"), has_changed=True).text
     assert judge(live_through(["auto", "asked"]), has_changed=True).holds
+
+
+@pytest.mark.parametrize("has_changed", [True, False])
+def test_a_service_that_has_ended_since_its_step_fails(has_changed):
+    assert judge(ModelHost().unit("web"), has_changed=has_changed).text == "node1: service web has ended"
+
+
+def test_a_start_after_systemd_has_given_up_was_requested():
+    host = live_through(["asked", "auto", "auto", "auto"])
+    *earlier, last = host.given[JournalLines].lines
+    host.given[JournalLines] = LogLines((*earlier, last.replace("Started", "Failed to start"), last))
+    assert judge(host) is None
 
 
 def test_an_unreadable_journal_proves_nothing():

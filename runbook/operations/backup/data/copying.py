@@ -24,14 +24,15 @@ class PlaceCopy:
 
     amounts: its counts of `files`, their `bytes`, and `logs`. warnings: those of tar. sqlite: its number of such files.
     changed: the paths in the archive of the files of databases that changed. `find_changes` sets it.
-    dumps: paths in the archive at or below which a dump is expected. dumped: when one with content was last written.
+    dumps: paths in the archive at or below which a dump is expected.
+    dumped: for each of these, when a file with content was last written there.
     """
 
     hosts: Hosts
     origin: DataOrigin
     place: Place
     dumps: Collection[str] = ()
-    dumped: float = 0.0
+    dumped: dict[str, float] = field(default_factory=dict)
     amounts: dict[str, int] = field(default_factory=lambda: {"files": 0, "bytes": 0, "logs": 0})
     warnings: list[str] = field(default_factory=list)
     sqlite: int = 0
@@ -67,8 +68,9 @@ class PlaceCopy:
         self.sqlite += head.startswith(SQLITE)
         if member.isreg() and is_database(path, head):
             self._databases[path] = member.mtime
-        if member.size and find_above(path, self.dumps):
-            self.dumped = max(self.dumped, member.mtime)
+        for dump in self.dumps:
+            if member.size and find_above(path, [dump]):
+                self.dumped[dump] = max(self.dumped.get(dump, 0.0), member.mtime)
 
     def find_changes(self) -> None:
         """Set `changed`, once the archive is read. Raises FactUnknown, and the errors of a connection.

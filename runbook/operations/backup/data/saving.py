@@ -2,7 +2,7 @@
 
 import shutil
 from collections import defaultdict
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path, PurePosixPath
 from typing import Any
@@ -29,7 +29,6 @@ from runbook.operations.backup.exclusions import advise_excluding, describe_excl
 from runbook.places.files import name_databases
 from runbook.places.place import Place
 from runbook.places.system import find_above
-from runbook.site.schema import DumpParameters
 from runbook.store import BackupWriter, Entry, PartHealth
 from runbook.store.directory import StoreDirectory
 
@@ -136,7 +135,7 @@ class DataSaver:
     def _save_copy(self, writer: BackupWriter, name: AppDirectory) -> PlaceCopy:
         origin = self.fates.origins[name]
         place = self.fates.survey_again(self._places[name][0]) if origin.is_layer else self._places[name][0]
-        copy = PlaceCopy(self._hosts, origin, place, self._locate(name, lambda entry: entry.dump))
+        copy = PlaceCopy(self._hosts, origin, place, set(self._locate_dumps(name)))
         writer.add_archive(
             name.entry,
             copy.read(),
@@ -152,23 +151,40 @@ class DataSaver:
         copy.find_changes()
         return copy
 
-    def _locate(self, name: AppDirectory, path_of: Callable[[DumpParameters], str]) -> set[str]:
-        """Return where a copy's archive has a path of its owners' entries in `before_copy`."""
-        found = set()
+    def _locate_dumps(self, name: AppDirectory) -> Iterator[str]:
+        """Yield the paths in a copy's archive at which the commands of its owners write their dumps."""
         for place in self._places[name]:
             entry, inside = self._hosts.site.backups.before_copy.get(place.owner), place.volume.mounted_at
-            if entry and inside and (path := PurePosixPath(path_of(entry))).is_relative_to(inside):
-                found.add(place.path if self.fates.origins[name].is_file else str(path.relative_to(inside)))
-        return found
+            if entry and inside and PurePosixPath(entry.dump).is_relative_to(inside):
+                yield self._locate(name, place, entry.dump)
 
-    def _has_dump(self, name: AppDirectory, since: float) -> bool:
-        """Return whether a container of a copy has written a dump since this time, which is in any copy."""
+    def _locate_databases(self, name: AppDirectory, owner: str) -> Iterator[str]:
+        """Yield the paths in a copy's archive for which the dump of an owner stands."""
+        database = self._hosts.site.backups.before_copy[owner].database
+        for place in self._places[name]:
+            if place.owner == owner and (inside := place.volume.mounted_at):
+                if find_above(database, [inside]):
+                    yield self._locate(name, place, database)
+                elif find_above(inside, [database]):
+                    yield self._locate(name, place, inside)
 
-        def list_containers(copy: AppDirectory) -> set[str]:
-            return {place.container.id for place in self._places[copy] if place.container}
+    def _locate(self, name: AppDirectory, place: Place, path: str) -> str:
+        """Return the path in a copy's archive of a container's `path`, which lies in `place`."""
+        if self.fates.origins[name].is_file:
+            return place.path
+        return str(PurePosixPath(path).relative_to(place.volume.mounted_at))
 
-        fresh = (other for other, copy in self._copies.items() if copy.dumped >= since - _CLOCKS)
-        return any(list_containers(name) & list_containers(other) for other in fresh)
+    def _has_dump(self, name: AppDirectory, owner: str, since: float) -> bool:
+        """Return whether an owner's container that has this copy has written its dump since then, in any copy."""
+        dump = self._hosts.site.backups.before_copy[owner].dump
+        containers = {place.container.id for place in self._places[name] if place.container and place.owner == owner}
+        return any(
+            copy.dumped.get(self._locate(other, place, dump), 0.0) >= since - _CLOCKS
+            for other, copy in self._copies.items()
+            for place in self._places[other]
+            if place.container and place.container.id in containers
+            if place.volume.mounted_at and find_above(dump, [place.volume.mounted_at])
+        )
 
     def _is_gone(self, name: AppDirectory) -> bool:
         """Return whether a place is known to have ended with its task, or to be removed."""
@@ -183,19 +199,21 @@ class DataSaver:
         return state.kind == "absent" and not state.marked
 
     def _judge_changed(self, name: AppDirectory, owners: Sequence[str], dumped: Mapping[str, float]) -> None:
-        """Let a copy with a changed database count as not saved, unless an owner's command has left a dump."""
-        backups, owner = self._hosts.site.backups, next((owner for owner in owners if owner in dumped), owners[0])
-        changed = name_databases(self._copies[name].changed)
-        replaced = self._locate(name, lambda entry: entry.database) if owner in dumped else set()
+        """Let a copy count as not saved, unless an owner's command has left a dump of each changed database."""
+        backups, changed = self._hosts.site.backups, name_databases(self._copies[name].changed)
+        commanded = [owner for owner in owners if owner in dumped]
+        with_dump = [owner for owner in commanded if self._has_dump(name, owner, dumped[owner])]
+        replaced = [path for owner in with_dump for path in self._locate_databases(name, owner)]
         others = [path for path in changed if not find_above(path, replaced)]
         fault = f"the database in {first(others or changed, 3)} changed while it was copied"
-        if owner in dumped and others:
+        if not others:
+            emit_note(Note.detail(f"{name}: {fault}; the dump of {first(with_dump, 3)} stands for it"))
+            return
+        owner = next((owner for owner in commanded if owner not in with_dump), (*with_dump, *owners)[0])
+        if owner in with_dump:
             stands_for = f"the dump of {owner} stands only for {backups.before_copy[owner].database}"
             advice = f"{stands_for}: dump all its databases and name their directory, or use backups.pause"
-        elif owner in dumped:
-            if self._has_dump(name, dumped[owner]):
-                emit_note(Note.detail(f"{name}: {fault}; the dump of {owner} stands for it"))
-                return
+        elif owner in commanded:
             advice = f"the command of {owner} has not written {backups.before_copy[owner].dump} in a saved directory"
         elif owner in backups.pause:
             advice = f"raise the {backups.pause[owner]} s of {owner} in backups.pause, or stop what else writes to it"

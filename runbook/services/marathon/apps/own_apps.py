@@ -26,11 +26,11 @@ from runbook.services.marathon.apps.completeness import (
     task_counts,
     with_known_health,
 )
-from runbook.services.marathon.apps.data import AppTransition
+from runbook.services.marathon.apps.data import MOVE_DATA, AppTransition
 from runbook.services.marathon.apps.deployments import DeployedApp, only_scales
 from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.apps.listing import AppListing
-from runbook.services.marathon.apps.mounted import list_tasks_with_former_files
+from runbook.services.marathon.apps.mounted import find_former_files
 from runbook.services.marathon.apps.next_start import require_image_at_start
 from runbook.services.marathon.apps.replacing import record_start, with_deployments
 from runbook.services.marathon.apps.room import Room
@@ -63,6 +63,7 @@ class OwnApp(DeployedApp):
     `alone`: no other step of the run deploys its dependencies or provides its image.
     `outdated`: the ids of the tasks that started before their secret files were written, or still read a mounted
     file that has been replaced. They are a difference. `newer` names those files.
+    `lost`: the replaced files to which those tasks have written. Only they have that version.
     """
 
     gated: bool = field(default=True, kw_only=True)
@@ -71,6 +72,7 @@ class OwnApp(DeployedApp):
     alone: bool = field(default=False, kw_only=True)
     outdated: frozenset[str] = field(default=frozenset(), kw_only=True)
     newer: str = field(default="their secrets", kw_only=True)
+    lost: Sequence[str] = field(default=(), kw_only=True)
 
     @property
     def dependencies(self) -> list[str]:
@@ -115,6 +117,8 @@ class OwnApp(DeployedApp):
             fit = self.room.take(transition.desired, current, restarts=transition.restarts)
             parts.append(str(fit))
             change = replace(change, review=replace(change.review, lacks_room=bool(fit.lacks)))
+        if self.lost:
+            change = change.with_gate(MOVE_DATA, f"what it has written to the former {first(self.lost, 5)} is lost")
         return replace(change, summary="; ".join(parts))
 
     def validate(self, state: tuple[App | None, list[AppDifference]]) -> None:
@@ -225,13 +229,23 @@ class AppRollout:
             current = self._listing.by_id().get(step.name)
         if current and list_secret_files(step.app):
             step = replace(step, outdated=list_outdated_tasks(self._hosts, current, written))
-        if current and (tasks := list_tasks_with_former_files(self._hosts, current)):
-            step = replace(step, outdated=step.outdated | tasks, newer="a file that they mount")
+        if current:
+            step = self._with_former_files(step, current)
         result = self._run_step(step)
         self._results += result
         has_files = list_secret_files(step.app) or (current and list_secret_files(current))
         if has_files and not (result.failed or result.having(Status.SKIPPED)):
             self._results += remove_unused_secrets(self._hosts, step.name, step.app)
+
+    def _with_former_files(self, step: OwnApp, current: App) -> OwnApp:
+        """Return the step with the tasks that read a replaced file. Record a check if a host cannot tell."""
+        former = find_former_files(self._hosts, current)
+        if former.unknown:
+            outcome = CheckOutcome.not_evaluated(first(former.unknown, 3))
+            check(f"{step.name} reads the present version of its mounted files", lambda: outcome, mode=self._mode)
+        if not former.tasks:
+            return step
+        return replace(step, outdated=step.outdated | former.tasks, newer="a file that they mount", lost=former.written)
 
     def _run_step(self, step: OwnApp) -> ApplyResult:
         """Apply the step if the mode is apply and the app needs work; otherwise only compare with the listing."""

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from runbook.cluster.cluster import reading_over
+from runbook.hosts.facts import Unknown
 from runbook.hosts.facts.reaching import ConnectionFault
 from runbook.services.marathon import guards as marathon
 from runbook.services.marathon.questions import marathon_instances
@@ -24,13 +25,14 @@ SITE = Site.parse(
       - {name: node3, address: 192.0.2.3, roles: [zookeeper, mesos_master, marathon]}
       - {name: node4, address: 192.0.2.4, roles: [mesos_slave, docker]}
       - {name: node5, address: 192.0.2.5, roles: [mesos_slave, docker]}
+      - {name: node6, address: 192.0.2.6, roles: [mesos_slave, docker]}
     marathon: {libprocess_port: 9090}
     """,
     Path("x.yml"),
 )
 SLAVES = [
-    {"id": f"S{number}", "hostname": f"node{number}", "pid": f"slave(1)@192.0.2.{number}:5055", "active": number == 4}
-    for number in (4, 5)
+    {"id": f"S{number}", "hostname": f"node{number}", "pid": f"slave(1)@192.0.2.{number}:5055", "active": number != 5}
+    for number in (4, 5, 6)
 ]
 
 
@@ -40,6 +42,7 @@ SLAVES = [
         (masters, "node1", ("node2", "node4", 5055), False),
         (masters, "node1", ("node4", "node3", 8150), False),
         (masters, "node1", ("node2", "node3", 9090), False),
+        (masters, "node1", ("node2", "node6", 5055), True),  # that host is down
         (masters, "node1", ("node2", "node5", 5055), True),  # that slave is gone already
         (masters, "node2", ("node2", "node4", 5055), True),  # the leader stays
         (marathon, "node1", ("node1", "node2", 9090), False),
@@ -51,7 +54,7 @@ def test_the_routes_of_a_new_leader_are_tried(monkeypatch, guard, restarted, blo
         def connect(fact):
             return "No route to host" if (name, SITE.names[fact.address], fact.port) == blocked else None
 
-        return ModelHost(name, given={ConnectionFault: connect}).facts()
+        return ModelHost(name, given={ConnectionFault: Unknown("no login") if name == "node6" else connect}).facts()
 
     led = SimpleNamespace(answering=dict.fromkeys(("node1", "node2", "node3")), leader="node1")
     for question in (master_ensemble, marathon_instances):
