@@ -5,6 +5,7 @@ from typing import Any
 
 from benchmarks.fleet import VERSION, BenchmarkError, Fleet
 from benchmarks.workload import steps_of
+from runbook._util.shell_text import quote
 from runbook.engine.applying.fetching import script_of
 from runbook.engine.step import FactStep
 from runbook.hosts.facts import Found, HostFacts, Missing
@@ -13,7 +14,7 @@ from runbook.hosts.facts.host import batches_of
 from runbook.hosts.facts.system import HostPlatform, Platform
 from runbook.hosts.facts.units import Unit, UnitState
 from runbook.hosts.facts.yum import Offer, OfferedPackage
-from runbook.hosts.ssh.shell import Piece, compose, quote
+from runbook.hosts.ssh.shell import Piece, compose
 from runbook.steps import File, Package
 
 MARKER = "runbook-benchmark"

@@ -4,11 +4,11 @@ from collections.abc import Callable
 from typing import Any
 
 from benchmarks.fleet import PACKAGE, SERVICE, Fleet
+from runbook._util.shell_text import quote
 from runbook.engine import hosts
 from runbook.engine.step import FactStep
 from runbook.hosts.ssh import session, state_directory
 from runbook.hosts.ssh.heartbeat import Watchdog
-from runbook.hosts.ssh.shell import quote
 from runbook.steps import File, Package, Service
 
 

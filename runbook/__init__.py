@@ -17,6 +17,8 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from runbook._util.pipes import pipeline as pipeline
+    from runbook._util.shell_text import quote as quote
+    from runbook._util.shell_text import sh as sh
     from runbook.engine.change import Change as Change
     from runbook.engine.changing import begin_change as begin_change
     from runbook.engine.checks import CheckOutcome as CheckOutcome
@@ -49,7 +51,6 @@ if TYPE_CHECKING:
     from runbook.hosts.facts.listeners import ListeningSockets as ListeningSockets
     from runbook.hosts.facts.packages import InstalledPackage as InstalledPackage
     from runbook.hosts.facts.units import Unit as Unit
-    from runbook.hosts.ssh.shell import quote as quote
     from runbook.operations.arguments import Validation as Validation
     from runbook.operations.operation import Operation as Operation
     from runbook.operations.own_notebook import Runbook as Runbook
@@ -107,7 +108,7 @@ _PUBLIC = {
     "engine.modes": ("Mode",),
     "engine.results": ("ApplyResult",),
     "hosts.facts.lines": ("facts",),
-    "hosts.ssh.shell": ("quote",),
+    "_util.shell_text": ("quote", "sh"),
     "_util.pipes": ("pipeline",),
     "engine.change": ("Change",),
     "engine.step": ("FactStateStep", "FactStep"),

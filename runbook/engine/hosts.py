@@ -20,6 +20,7 @@ from typing import Self
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.paths import RECORD_VARIABLE
+from runbook._util.shell_text import quote
 from runbook._util.wording import first, plural
 from runbook.engine import own_commands
 from runbook.engine.applying.fetching import host_facts
@@ -54,7 +55,7 @@ from runbook.hosts.ssh import routes
 from runbook.hosts.ssh.connection import OPENING, Gateway
 from runbook.hosts.ssh.login import Login
 from runbook.hosts.ssh.session import SshSession, may_have_run
-from runbook.hosts.ssh.shell import Frame, Piece, question, quote
+from runbook.hosts.ssh.shell import Frame, Piece, question
 from runbook.secrets import mask
 from runbook.site import HostParameters, Site
 from runbook.site.as_found import found_on

@@ -13,6 +13,7 @@ import msgspec
 
 from runbook._util.decoding import from_json
 from runbook._util.hashing import sha256
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change
 from runbook.engine.hosts import Hosts
 from runbook.engine.step import FactStep
@@ -22,7 +23,6 @@ from runbook.hosts.facts import HostFacts, Unknown
 from runbook.hosts.facts.containers import InspectedContainer
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileTree, LinkStatus
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.state_directory import state_path
 from runbook.steps.containers import Container
 from runbook.steps.cron import Cron

@@ -20,12 +20,12 @@ from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.security import CREATOR_ALL_ACL
 
 from runbook._util.decoding import from_json
+from runbook._util.shell_text import quote
 from runbook._util.wording import first, plural
 from runbook.engine.modes import Mode, Status
 from runbook.errors import SecretError
 from runbook.hosts.ssh import routes
 from runbook.hosts.ssh.routed_kazoo import KazooClient, connection_errors
-from runbook.hosts.ssh.shell import quote
 from runbook.records import index, record, verification
 from runbook.records.history import History
 from runbook.site import Site

@@ -1,9 +1,9 @@
 """Roll back the replacement of a container. The former one stays, stopped, until the new one is healthy."""
 
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change, ChangePayload
 from runbook.engine.restartable import DaemonReading
 from runbook.hosts.executions.execution import MAIN
-from runbook.hosts.ssh.shell import quote
 
 # The new container is removed only if the former one still exists. An interrupted run of this can be repeated.
 # `rm -f` of Docker 1.11 reports a busy device although it has removed the container (daemon/delete.go).

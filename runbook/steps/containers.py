@@ -18,6 +18,7 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from typing import Any, ClassVar
 
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change, ChangePayload, ChangeUndo
 from runbook.engine.diff import ABSENT, before_after, compare_values
 from runbook.engine.restartable import DaemonReading, Restartable
@@ -30,7 +31,6 @@ from runbook.hosts.facts.docker import DockerInfo
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.images import InspectedImage
 from runbook.hosts.facts.listeners import Listener
-from runbook.hosts.ssh.shell import quote
 from runbook.places.containers import TASK_PREFIX, survey_containers
 from runbook.places.place import Place
 from runbook.places.volumes import Storage

@@ -17,6 +17,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from runbook._util.hashing import sha256
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change, ChangePayload, ChangeUndo
 from runbook.engine.diff import (
     Differences,
@@ -34,7 +35,7 @@ from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileDigest, FileText, LinkStatus, PathStatus, WrongLabel
 from runbook.hosts.facts.paths import LARGEST, HostFile
-from runbook.hosts.ssh.shell import heredoc, quote
+from runbook.hosts.ssh.shell import heredoc
 from runbook.hosts.ssh.state_directory import FSYNC, state_path
 
 CONTENT_CAP = LARGEST

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from runbook._util.hashing import file_sha256, sha256
 from runbook._util.paths import cached_until_modified
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change, ChangePayload, ChangeReview
 from runbook.engine.checks import CheckOutcome, check
 from runbook.engine.diff import before_after
@@ -30,7 +31,6 @@ from runbook.hosts.facts.docker import DockerInfo, docker_daemon
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileDigest
 from runbook.hosts.facts.images import InspectedImage
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.state_directory import Upload, artifact_path
 from runbook.site import HostParameters, ImageParameters, Role
 from runbook.site.files import UNKNOWN_SHA256

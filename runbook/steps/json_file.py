@@ -9,10 +9,10 @@ from dataclasses import dataclass, field
 
 lazy from pydantic import JsonValue
 
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change
 from runbook.engine.step import check_path
 from runbook.errors import StepFailed
-from runbook.hosts.ssh.shell import quote
 from runbook.steps.files import EditedFile
 
 _BOM = b"\xef\xbb\xbf"

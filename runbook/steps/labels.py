@@ -11,6 +11,7 @@ calls container_file_t from 7.4 on, with the old name as an alias.
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change
 from runbook.engine.diff import ABSENT, Differences
 from runbook.engine.step import FactStateStep
@@ -18,7 +19,6 @@ from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.docker import is_switched_on
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import DirectoryLabels
-from runbook.hosts.ssh.shell import quote
 
 TYPE = "svirt_sandbox_file_t"
 """The SELinux type that every container may write to, whatever its categories."""

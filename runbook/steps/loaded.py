@@ -10,10 +10,10 @@ import re
 import shlex
 from collections.abc import Sequence
 
+from runbook._util.shell_text import quote
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.files import DirectoryEntries, FileDigest, FileText
 from runbook.hosts.facts.paths import HostFile
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.state_directory import state_path
 
 # Without a note the times decide, so no failure here may fail the start.

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar
 
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change, ChangePayload
 from runbook.engine.diff import Differences, before_after
 from runbook.engine.step import ANYTHING, FactStateStep, FactStep, check_name
@@ -17,7 +18,6 @@ from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileDigest
 from runbook.hosts.facts.packages import InstalledPackage
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.state_directory import Upload, artifact_path
 from runbook.steps import yum
 from runbook.steps.daemons import roles_of_package

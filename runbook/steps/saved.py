@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
+from runbook._util.shell_text import quote
 from runbook._util.wording import first
 from runbook.engine.change import Change
 from runbook.engine.step import ANYTHING, FactStep
@@ -19,7 +20,6 @@ from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.packages import InstalledPackage
 from runbook.hosts.facts.system import ProgramPath
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.state_directory import Upload, artifact_path
 from runbook.site import ROLES, HostParameters, Site
 from runbook.steps.installing import require_rpm

@@ -18,6 +18,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import ClassVar, Self
 
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change, ChangePayload, ChangeReview
 from runbook.engine.checks import Precondition
 from runbook.engine.diff import Differences, before_after
@@ -36,7 +37,6 @@ from runbook.hosts.facts.logs import JournalLines
 from runbook.hosts.facts.processes import HostProcess, Process, ProcessDetails
 from runbook.hosts.facts.system import Clock, Platform, SupportLevel, support_for
 from runbook.hosts.facts.units import NO_UNIT, Enablement, Unit, UnitState
-from runbook.hosts.ssh.shell import quote
 from runbook.site import Role, Site
 from runbook.steps.daemons import roles_of_names, roles_of_unit
 from runbook.steps.deaths import list_unit_deaths

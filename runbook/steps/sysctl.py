@@ -7,6 +7,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change, ChangePayload, ChangeUndo
 from runbook.engine.diff import ABSENT, before_after
 from runbook.engine.step import FactStep
@@ -17,7 +18,6 @@ from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileText, FileTree, text_of
 from runbook.hosts.facts.paths import HostFile
 from runbook.hosts.facts.units import Unit
-from runbook.hosts.ssh.shell import quote
 from runbook.steps.files import Absent, File
 
 KERNEL = "/proc/sys"

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 
 from runbook._util.hashing import sha256
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change, ChangePayload
 from runbook.engine.diff import Differences, unified_diff
 from runbook.engine.step import FactStateStep, FactStep, check_name, check_path
@@ -24,7 +25,6 @@ from runbook.hosts.facts.files import FileText, PathStatus, RealPath
 from runbook.hosts.facts.packages import ChangedFile, ChangedFiles, OwningPackage, PackageFiles
 from runbook.hosts.facts.paths import HostFile
 from runbook.hosts.facts.units import NO_UNIT, Unit
-from runbook.hosts.ssh.shell import quote
 from runbook.secrets import mask_arguments
 from runbook.steps.installing import from_packages
 

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import re
 
+from runbook._util.shell_text import quote
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.yum import QUERY, SKIPPING, Offer, OfferedPackage
-from runbook.hosts.ssh.shell import quote
 lazy from runbook.site.software import Software
 
 _LITERAL = "--setopt=obsoletes=0"

@@ -24,9 +24,10 @@ from rehearsal import Lab, Node, Output, cli, engine, images, keys, nodes, rpms
 from rehearsal.archive import Entry, pack
 from rehearsal.directory import LabDirectory
 from rehearsal.errors import LabError
+from runbook._util.shell_text import quote
 from runbook.hosts.ssh.login import Login
 from runbook.hosts.ssh.session import SshSession
-from runbook.hosts.ssh.shell import Piece, quote
+from runbook.hosts.ssh.shell import Piece
 from runbook.site import Site
 from tests.support.lab.asking import Ask, wait_for
 

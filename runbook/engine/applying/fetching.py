@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from itertools import takewhile
 
+from runbook._util.shell_text import quote
 from runbook._util.wording import first
 from runbook.engine.modes import Mode
 from runbook.errors import RunbookError
@@ -17,7 +18,7 @@ from runbook.hosts.facts.cache import cache
 from runbook.hosts.facts.fact import AnyFact, Fetched, Probe, Unknown
 from runbook.hosts.facts.host import FactBatch, HostFacts
 from runbook.hosts.ssh.session import ConnectionLost, DeadlinePassed, SshSession
-from runbook.hosts.ssh.shell import Frame, Piece, question, quote
+from runbook.hosts.ssh.shell import Frame, Piece, question
 
 GRACE = 10.0
 """Seconds that an execution may take beyond the time limits of its scripts."""

@@ -8,6 +8,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from runbook._util.shell_text import quote
 from runbook.engine.applying.fetching import MAX_RECONNECTS
 from runbook.engine.applying.host_progress import HostProgress
 from runbook.engine.applying.step_run import StepRun
@@ -16,7 +17,7 @@ from runbook.errors import RunbookError, StepFailed
 from runbook.events import emit_progress
 from runbook.hosts.executions import recording
 from runbook.hosts.ssh.session import ConnectionLost, DeadlinePassed, ShellBroken, SshSession
-from runbook.hosts.ssh.shell import Piece, Transcript, quote
+from runbook.hosts.ssh.shell import Piece, Transcript
 from runbook.hosts.ssh.state_directory import Upload, state_path
 from runbook.hosts.ssh.uploads import artifact_size, reporting, take_turn
 from runbook.secrets import mask

@@ -19,6 +19,7 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change, ChangeUndo
 from runbook.engine.diff import lines_of, unified_diff
 from runbook.engine.step import FactStep
@@ -27,7 +28,6 @@ from runbook.hosts.executions.execution import MAIN, marked
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileDigest, FileText, PathStatus, text_of
 from runbook.hosts.facts.host import HostFacts
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.state_directory import FSYNC, state_path
 
 LARGEST_COPY = 16 * 1024 * 1024

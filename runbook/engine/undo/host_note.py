@@ -12,11 +12,12 @@ import stat
 from dataclasses import asdict, replace
 
 from runbook._util.decoding import from_builtins
+from runbook._util.shell_text import quote
 from runbook.engine.undo.life_cycle import HostUndo
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.files import FileText
-from runbook.hosts.ssh.shell import Piece, heredoc, quote
+from runbook.hosts.ssh.shell import Piece, heredoc
 from runbook.hosts.ssh.state_directory import FSYNC, state_path
 
 FORMAT = 2

@@ -6,8 +6,9 @@ from enum import StrEnum
 from typing import Any
 
 from runbook._util.hashing import sha256
+from runbook._util.shell_text import Sh
 
-MAIN = "# the change:\n"
+MAIN = Sh("# the change:\n")
 """A comment that a script puts before each line that makes its change, apart from preparations and checks."""
 OWN_COMMAND = "own command"
 """What a command of the operator has in the place of a step's label."""

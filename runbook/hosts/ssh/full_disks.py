@@ -9,10 +9,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 
+from runbook._util.shell_text import quote
 from runbook._util.wording import size
 from runbook.errors import BecomeFailed, HostDiskFull, HostUnreachable, RunbookError, ServiceError, StepFailed
 from runbook.hosts.ssh.session import SshSession
-from runbook.hosts.ssh.shell import Piece, quote
+from runbook.hosts.ssh.shell import Piece
 from runbook.hosts.ssh.state_directory import state_path
 
 DOCKER_ROOT = "/var/lib/docker"

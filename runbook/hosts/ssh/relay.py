@@ -17,13 +17,14 @@ from dataclasses import dataclass, replace
 import paramiko
 
 from runbook._util.concurrency import run_concurrently
+from runbook._util.shell_text import quote
 from runbook.errors import HostUnreachable, StepFailed
 from runbook.events import emit_progress
 from runbook.hosts.ssh.heartbeat import BEATING
 from runbook.hosts.ssh.known_hosts import known_keys
 from runbook.hosts.ssh.login import Login
 from runbook.hosts.ssh.session import SshSession
-from runbook.hosts.ssh.shell import Piece, heredoc, quote
+from runbook.hosts.ssh.shell import Piece, heredoc
 from runbook.hosts.ssh.state_directory import Upload
 from runbook.hosts.ssh.uploads import CACHE, artifact_size, reporting
 from runbook.secrets import mask

@@ -24,6 +24,7 @@ import paramiko
 lazy import fabric
 lazy import tenacity
 
+from runbook._util.shell_text import quote
 from runbook._util.wording import plural
 from runbook.errors import (
     BecomeFailed,
@@ -40,7 +41,7 @@ from runbook.hosts.ssh.authentication import account_of
 from runbook.hosts.ssh.connection import Gateway, answers_login, connect, is_silence, reason_of
 from runbook.hosts.ssh.heartbeat import BEAT, Watchdog
 from runbook.hosts.ssh.login import Login
-from runbook.hosts.ssh.shell import EXIT, Piece, Transcript, TranscriptReader, compose, new_marker, quote
+from runbook.hosts.ssh.shell import EXIT, Piece, Transcript, TranscriptReader, compose, new_marker
 from runbook.hosts.ssh.state_directory import Upload, state_path
 from runbook.hosts.ssh.sudo import SUDO, SUDO_REFUSED, sudo_hint
 from runbook.hosts.ssh.transport import Transport

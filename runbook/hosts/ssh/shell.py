@@ -20,10 +20,10 @@ has both parentheses, `(pattern)`, and it drops null strings in the right side o
 
 import base64
 import secrets
-import shlex
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
+from runbook._util.shell_text import Sh
 from runbook.hosts.executions.execution import marked
 from runbook.hosts.facts.docker import LEAVE_STOPPED
 
@@ -70,18 +70,10 @@ EXIT = "exit 0\n"
 """The last line of a script. Without it, the shell waits for another one."""
 
 
-def quote(value: object) -> str:
-    """Return `value` as one word of sh. Raises ValueError for NUL, which cannot be passed to a program."""
-    text = str(value)
-    if "\0" in text:
-        raise ValueError("a NUL character cannot be passed to a shell")
-    return shlex.quote(text)
-
-
-def heredoc(data: bytes) -> str:
+def heredoc(data: bytes) -> Sh:
     """Return a here-document with `data` in Base64, for `base64 -d`. So the data never appears in a process list."""
     encoded = base64.encodebytes(data).decode("ascii")
-    return f"<<'_END_'\n{encoded}_END_"  # base64 has no underscore
+    return Sh(f"<<'_END_'\n{encoded}_END_")  # base64 has no underscore
 
 
 def question(script: str) -> str:

@@ -8,10 +8,10 @@ from contextlib import contextmanager
 import paramiko
 
 from runbook._util.hashing import file_sha256
+from runbook._util.shell_text import quote
 from runbook.errors import StepFailed
 from runbook.events import emit_progress
 from runbook.hosts.executions.execution import MAIN
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.state_directory import FSYNC, Upload, state_path
 
 Progress = Callable[[int, int], None]

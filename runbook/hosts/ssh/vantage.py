@@ -10,10 +10,10 @@ import time
 
 import paramiko
 
+from runbook._util.shell_text import quote
 from runbook.errors import TunnelFailed
 from runbook.hosts.ssh import channels
 from runbook.hosts.ssh.session import CONNECT_TIMEOUT, SshSession
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.tunnel import bridge_to_socket
 from runbook.secrets import mask
 

@@ -11,9 +11,9 @@ from pathlib import PurePosixPath
 from typing import Self, cast
 
 from runbook._util.chunks import ChunkReader
+from runbook._util.shell_text import quote
 from runbook._util.wording import first, plural
 from runbook.errors import BackupError, BecomeFailed, HostUnreachable, StepFailed
-from runbook.hosts.ssh.shell import quote
 
 ARCHIVE_ERRORS = (BackupError, BecomeFailed, HostUnreachable, StepFailed)
 """The errors with which the archive of one host or directory fails, while others may succeed."""

@@ -13,6 +13,7 @@ from typing import Any
 import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
+from runbook._util.shell_text import quote
 from runbook._util.wording import first, plural
 from runbook.engine.change import Change
 from runbook.engine.diff import before_after, compare_values, unified_diff
@@ -21,7 +22,6 @@ from runbook.engine.results import BAD, ApplyResult
 from runbook.errors import ApplyFailed, BackupError, HostUnreachable, RunbookError, StoreFull
 from runbook.events import Note
 from runbook.hosts.facts.fact import FactUnknown
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.streams import read_stream
 from runbook.operations.backup.archives import ARCHIVE_ERRORS, counted, list_script, members
 from runbook.operations.backup.identity import HostIdentity

@@ -10,9 +10,9 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from runbook._util.shell_text import quote
 from runbook._util.wording import first
 from runbook.engine.probes import timed
-from runbook.hosts.ssh.shell import quote
 from runbook.operations.collect.sources import HostSource
 from runbook.views.findings import Finding, Severity
 

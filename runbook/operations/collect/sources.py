@@ -9,11 +9,11 @@ import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from runbook._util.shell_text import quote
 from runbook.engine.hosts import Hosts
 from runbook.errors import RunbookError
 from runbook.hosts.facts.docker import LEAVE_STOPPED
 from runbook.hosts.facts.logs import SYSTEM_LOGS
-from runbook.hosts.ssh.shell import quote
 from runbook.services.common.daemon.containers import DaemonContainer, daemon_containers
 from runbook.services.common.daemon.protection import Protection
 from runbook.services.common.deployments import instance_url

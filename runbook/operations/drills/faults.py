@@ -8,6 +8,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from runbook._util.shell_text import quote
 from runbook.cluster.daemon import daemon_class
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Status
@@ -17,7 +18,6 @@ from runbook.errors import StepFailed
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import HostFacts, Unknown
 from runbook.hosts.facts.daemons import own_processes
-from runbook.hosts.ssh.shell import quote
 from runbook.secrets import mask
 from runbook.services.common.daemon.addresses import ip_of
 from runbook.services.common.daemon.containers import refuse_containers

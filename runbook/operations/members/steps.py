@@ -4,11 +4,11 @@ import posixpath
 from dataclasses import replace
 from functools import partial
 
+from runbook._util.shell_text import quote
 from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.hosts import Hosts
 from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
-from runbook.hosts.ssh.shell import quote
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.mesos.flags import MASTER, replicated_log
 from runbook.services.mesos.flags import directories as mesos_directories

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field, replace
 
 import pandas as pd
 
+from runbook._util.shell_text import quote
 from runbook._util.wording import plural
 from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change, ChangePayload
@@ -17,7 +18,6 @@ from runbook.events import Note, emit_note, emit_progress
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.containers import InspectedContainer
 from runbook.hosts.facts.fact import AnyFact
-from runbook.hosts.ssh.shell import quote
 from runbook.services.marathon.apps.deployments import CHANGE, NamedAppStep
 from runbook.services.marathon.client import AppChange, Marathon
 from runbook.services.marathon.definitions import App

@@ -11,11 +11,11 @@ from time import monotonic
 
 import paramiko
 
+from runbook._util.shell_text import quote
 from runbook.errors import HostUnreachable, LockUnavailable
 from runbook.hosts.ssh import channels
 from runbook.hosts.ssh.connection import is_silence, reason_of
 from runbook.hosts.ssh.session import SshSession
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.state_directory import state_path
 from runbook.run.locks.holder import HOST_FILE, Holder
 from runbook.secrets import mask

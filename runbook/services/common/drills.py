@@ -13,6 +13,7 @@ from typing import Literal
 from pydantic import BaseModel, ValidationError
 
 from runbook._util.hashing import sha256
+from runbook._util.shell_text import quote
 from runbook.engine.changing import begin_change
 from runbook.engine.checks import CheckResult
 from runbook.engine.first_pass import require_fresh_facts
@@ -22,7 +23,7 @@ from runbook.errors import StepFailed
 from runbook.events import Note, emit_note
 from runbook.hosts.facts import Unknown
 from runbook.hosts.facts.files import text_of
-from runbook.hosts.ssh.shell import heredoc, quote
+from runbook.hosts.ssh.shell import heredoc
 from runbook.hosts.ssh.state_directory import state_path
 from runbook.site import Site
 from runbook.site.declared import DaemonRole

@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change, ChangeReview
 from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.engine.diff import before_after
@@ -22,7 +23,6 @@ from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.docker import SETTINGS, UNIT
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileText
-from runbook.hosts.ssh.shell import quote
 from runbook.services.common.daemon.costs import add_cost_gates, add_start_gates
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.docker import restart, settings

@@ -19,6 +19,7 @@ from typing import Any
 import pymysql
 from pymysql.constants import CR, ER
 
+from runbook._util.shell_text import quote
 from runbook.engine.hosts import Output
 from runbook.errors import (
     ConnectionCut,
@@ -32,7 +33,7 @@ from runbook.errors import (
     UnexpectedAnswer,
 )
 from runbook.hosts.ssh.routes import Opener, open_connection
-from runbook.hosts.ssh.shell import heredoc, quote
+from runbook.hosts.ssh.shell import heredoc
 from runbook.secrets import Secret
 from runbook.services.mysql.items import identifier
 from runbook.site import Site

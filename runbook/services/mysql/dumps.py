@@ -8,13 +8,14 @@ Sources: the references of mysqldump and mysql (MySQL 5.7 and 8.4, MariaDB 10.11
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
+from runbook._util.shell_text import quote
 from runbook._util.wording import plural
 from runbook.engine.hosts import Hosts
 from runbook.errors import HostUnreachable, NotReady
 from runbook.hosts.facts.containers import ContainerDetails, mounted_path
 from runbook.hosts.ssh.full_disks import DOCKER_ROOT
 from runbook.hosts.ssh.session import SshSession
-from runbook.hosts.ssh.shell import heredoc, quote
+from runbook.hosts.ssh.shell import heredoc
 from runbook.hosts.ssh.streams import read_stream, write_stream
 from runbook.services.mysql.client import CONNECT_TIMEOUT, Account
 from runbook.services.mysql.host import DataHost

@@ -11,6 +11,7 @@ from functools import cached_property
 
 import pandas as pd
 
+from runbook._util.shell_text import quote
 from runbook.cluster.cluster import Cluster
 from runbook.engine.active_checks import ActiveCheck
 from runbook.engine.changing import begin_change
@@ -22,7 +23,6 @@ from runbook.engine.results import ApplyResult
 from runbook.errors import RunbookError
 from runbook.events import Note, emit_note
 from runbook.hosts.executions.execution import MAIN
-from runbook.hosts.ssh.shell import quote
 from runbook.places.volumes import data_volumes, host_data
 from runbook.secrets import mask
 from runbook.services.common.drills import RememberedDrill

@@ -6,13 +6,13 @@ from contextlib import contextmanager
 from functools import partial
 
 from runbook._util.concurrency import poll
+from runbook._util.shell_text import quote
 from runbook._util.wording import size
 from runbook.engine.hosts import Hosts
 from runbook.errors import HostDiskFull, NotReady, StepFailed
 from runbook.hosts.facts import Found
 from runbook.hosts.facts.containers import ContainerLog, InspectedContainer
 from runbook.hosts.ssh.full_disks import NO_SPACE, find_full_disk, require_room
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.streams import serving
 from runbook.secrets import Secret, mask
 from runbook.services.mysql.client import Account

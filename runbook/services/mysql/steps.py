@@ -25,6 +25,7 @@ directory is empty, and runs a command other than mysqld unchanged.
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from runbook._util.shell_text import quote
 from runbook._util.wording import plural
 from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change
@@ -34,7 +35,6 @@ from runbook.errors import ParameterError, ServiceError
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import DirectoryEntries, PathStatus
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.marathon.apps.fit import registered_hostname
 from runbook.services.marathon.apps.images import image_step

@@ -22,8 +22,8 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from runbook._util.paths import read_regular
+from runbook._util.shell_text import quote
 from runbook.errors import ParameterError, Problem
-from runbook.hosts.ssh.shell import quote
 from runbook.site import Site
 
 CHAIN_LENGTH = 8

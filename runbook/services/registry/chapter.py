@@ -8,6 +8,7 @@ from itertools import islice
 import pandas as pd
 
 from runbook._util.hashing import sha256
+from runbook._util.shell_text import quote
 from runbook._util.wording import plural
 from runbook.cluster.causes import Area
 from runbook.engine.checks import CheckOutcome, CheckResult
@@ -16,7 +17,6 @@ from runbook.engine.modes import Mode
 from runbook.engine.results import ApplyResult
 from runbook.engine.step import FactStep
 from runbook.errors import RunbookError, ServiceError
-from runbook.hosts.ssh.shell import quote
 from runbook.run.chapter import section
 from runbook.services.common.drills import RememberedDrill, why_off
 from runbook.services.common.sections import check_selected, record_unavailable, with_systemd

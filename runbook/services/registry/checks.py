@@ -17,6 +17,7 @@ from pathlib import PurePosixPath
 
 import pandas as pd
 
+from runbook._util.shell_text import quote
 from runbook._util.wording import plural, size
 from runbook.cluster.cluster import Cluster
 from runbook.engine.active_checks import ActiveCheck
@@ -33,7 +34,7 @@ from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.images import InspectedImage
 from runbook.hosts.ssh.heartbeat import BEATING
 from runbook.hosts.ssh.routes import route_note
-from runbook.hosts.ssh.shell import decoded, heredoc, quote
+from runbook.hosts.ssh.shell import decoded, heredoc
 from runbook.hosts.ssh.silence import list_silent_hosts
 from runbook.secrets import mask
 from runbook.services.registry import trust

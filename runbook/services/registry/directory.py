@@ -12,13 +12,13 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from runbook._util.pipes import pipeline
+from runbook._util.shell_text import quote
 from runbook.engine.hosts import Hosts
 from runbook.engine.probes import values
 from runbook.errors import BecomeFailed, HostUnreachable, ServiceError, StepFailed, UnexpectedAnswer
 from runbook.events import emit_progress
 from runbook.hosts.ssh.full_disks import find_full_disk
 from runbook.hosts.ssh.session import SshSession
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.streams import read_stream, write_stream
 from runbook.services.common.http.client import Answer
 from runbook.services.registry.client import Registry

@@ -23,6 +23,7 @@ import pandas as pd
 from rich.console import Console, ConsoleOptions, RenderResult
 
 from runbook._util.pipes import pipeline
+from runbook._util.shell_text import quote
 from runbook._util.stdio import print_note
 from runbook._util.wording import first, plural, size
 from runbook.engine.change import Change
@@ -39,7 +40,6 @@ from runbook.hosts.facts.fact import Probe
 from runbook.hosts.facts.host import HostFacts
 from runbook.hosts.facts.lines import facts
 from runbook.hosts.ssh.heartbeat import BEATING
-from runbook.hosts.ssh.shell import quote
 from runbook.run import signals
 from runbook.secrets import mask
 from runbook.services.registry import checks, storage

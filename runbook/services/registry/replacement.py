@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from runbook._util.pipes import pipeline
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change
 from runbook.errors import StepFailed
 from runbook.hosts.facts import Found, HostFacts
@@ -15,7 +16,6 @@ from runbook.hosts.facts.container_files import EditedPaths, RegistryFiles
 from runbook.hosts.facts.containers import InspectedContainer, RunningContainers
 from runbook.hosts.facts.docker import DockerInfo
 from runbook.hosts.facts.files import PathStatus, RealPath
-from runbook.hosts.ssh.shell import quote
 from runbook.places.containers import TASK_PREFIX
 from runbook.services.registry.location import LAYOUT, ROOT_VARIABLE, STORAGE, RegistrySettings
 from runbook.services.versions.routes import registry_notes

@@ -20,6 +20,7 @@ from pathlib import PurePosixPath
 import bcrypt
 
 from runbook._util.hashing import sha256
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change, ChangePayload
 from runbook.engine.diff import before_after
 from runbook.engine.modes import Mode
@@ -31,7 +32,6 @@ from runbook.hosts.facts.containers import InspectedContainer
 from runbook.hosts.facts.docker import SETTINGS, UNIT, DockerInfo
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import DirectoryEntries, PathStatus
-from runbook.hosts.ssh.shell import quote
 from runbook.secrets import Secret
 from runbook.services.common.daemon.steps import PackagedDaemon
 from runbook.services.common.versions import version_numbers

@@ -10,9 +10,9 @@ import re
 from collections.abc import Iterator
 
 from runbook._util.hashing import sha256
+from runbook._util.shell_text import quote
 from runbook.cluster.causes import KnownCause
 from runbook.engine.probes import values
-from runbook.hosts.ssh.shell import quote
 from runbook.services.registry.location import LAYOUT
 from runbook.views.findings import Finding
 

@@ -12,13 +12,13 @@ from pathlib import PurePosixPath
 import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
+from runbook._util.shell_text import quote
 from runbook.engine.active_checks import ActiveCheck
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import Hosts, Output
 from runbook.engine.probes import values
 from runbook.engine.step import FactStep
 from runbook.errors import ParameterError
-from runbook.hosts.ssh.shell import quote
 from runbook.services.common.logs import DELIVERY_CHECK
 from runbook.services.syslog.order import RuleOrder
 from runbook.site import ROLES as ALL_ROLES

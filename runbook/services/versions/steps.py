@@ -3,12 +3,12 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change
 from runbook.engine.checks import Precondition
 from runbook.engine.gates.approval import UPGRADE
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.packages import installed_version
-from runbook.hosts.ssh.shell import quote
 from runbook.services.common.daemon.steps import package_mark
 from runbook.services.versions.inventory import has_cgroup_v2
 from runbook.services.versions.order import UpgradeOrder

@@ -10,6 +10,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change
 from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
@@ -17,7 +18,6 @@ from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import PathStatus
 from runbook.hosts.facts.units import NO_UNIT, Enablement, Unit
-from runbook.hosts.ssh.shell import quote
 from runbook.services.zookeeper.config import PROCESS, pid_file
 from runbook.services.zookeeper.member import HostMember, boot_starters
 from runbook.services.zookeeper.process import OWN_UNIT, UNIT, UNIT_FILE, make_directory

@@ -19,12 +19,12 @@ from fnmatch import fnmatchcase
 
 from runbook._util.hashing import sha256
 from runbook._util.pipes import pipeline
+from runbook._util.shell_text import quote
 from runbook._util.wording import first
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.files import DirectoryEntries, FileText, PathStatus, text_of
 from runbook.hosts.facts.paths import HostFile
 from runbook.hosts.facts.users import DeniedPaths, UserName, reader_name
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.zookeeper.config import pid_file, zoo_cfg_path
 from runbook.services.zookeeper.member import HostMember, entries, is_directory

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from runbook._util.shell_text import quote
 from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change, ChangePayload
 from runbook.engine.checks import CheckOutcome, Precondition
@@ -17,7 +18,7 @@ from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import DirectoryEntries, FileDigest, FileText, PathStatus, text_of
 from runbook.hosts.facts.users import UserName
-from runbook.hosts.ssh.shell import heredoc, quote
+from runbook.hosts.ssh.shell import heredoc
 from runbook.hosts.ssh.state_directory import Upload, artifact_path
 from runbook.services.versions.routes import line, require_hop
 from runbook.services.versions.table import Component

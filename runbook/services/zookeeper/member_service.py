@@ -4,6 +4,7 @@ import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook._util.shell_text import quote
 from runbook.cluster.daemon import BY_HAND
 from runbook.engine.change import Change
 from runbook.engine.diff import Differences, before_after
@@ -14,7 +15,6 @@ from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileText, PathStatus
 from runbook.hosts.facts.logs import LogEnd
 from runbook.hosts.facts.processes import ProcessDetails
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.common.daemon.containers import daemon_containers
 from runbook.services.common.daemon.costs import add_cost_gates, add_foreign_gate, add_start_gates

@@ -5,7 +5,7 @@ They decide as member.py does, but at the moment of the change.
 Sources: zkServer.sh and zkEnv.sh of 3.4.6 and 3.8.4; proc(5); systemd.unit(5) of systemd 219.
 """
 
-from runbook.hosts.ssh.shell import quote
+from runbook._util.shell_text import quote
 from runbook.services.zookeeper.config import PROCESS, pid_file, zoo_cfg_path
 from runbook.site import Site
 from runbook.steps import CommandService

@@ -10,12 +10,12 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change
 from runbook.errors import StepFailed
 from runbook.hosts.facts.files import FileText, RealPath
 from runbook.hosts.facts.processes import Process, ProcessDetails
 from runbook.hosts.facts.system import ProgramPath
-from runbook.hosts.ssh.shell import quote
 from runbook.secrets import MASK, mask_arguments
 from runbook.services.common.daemon.costs import add_foreign_gate, refuse_identity_changes
 from runbook.services.common.daemon.hiding import hidden

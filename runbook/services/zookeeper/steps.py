@@ -4,6 +4,7 @@ import posixpath
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
+from runbook._util.shell_text import quote
 from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.change import Change
 from runbook.engine.diff import Differences
@@ -11,7 +12,6 @@ from runbook.engine.step import FactStep
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import PathStatus
-from runbook.hosts.ssh.shell import quote
 from runbook.services.zookeeper import boot, process
 from runbook.services.zookeeper.admin_server import AdminServer
 from runbook.services.zookeeper.config import PROCESS, myid_path, pid_file, server_lines, zoo_cfg_path

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from runbook import events
+from runbook._util.shell_text import quote
 from runbook.engine.gates.approval import Approval
 from runbook.engine.gates.consent import Consent
 from runbook.engine.gates.limit import UNPLANNED, part_of_a_change
@@ -16,7 +17,6 @@ from runbook.engine.modes import Mode
 from runbook.engine.step import FactStep
 from runbook.engine.typed_events import StepEvent
 from runbook.errors import GateRefused
-from runbook.hosts.ssh.shell import quote
 from runbook.run.approvals.plan_limit import limit_of
 from runbook.steps import Absent, Command, File, Lines, api
 from tests.support.hosts.loopback import Fleet

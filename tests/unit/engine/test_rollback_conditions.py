@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change, ChangeReview, ChangeUndo
 from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.engine.hosts import Hosts
@@ -15,7 +16,6 @@ from runbook.engine.restartable import DaemonReading, Restartable
 from runbook.engine.targets import Targets
 from runbook.errors import ApplyFailed, CheckFailed, RecordError
 from runbook.hosts.facts.files import FileText, text_of
-from runbook.hosts.ssh.shell import quote
 from runbook.steps import Command, File
 from tests.support.hosts.local import MINE
 from tests.support.hosts.loopback import Fleet

@@ -5,9 +5,10 @@ import base64
 import pytest
 
 from runbook._util.hashing import sha256
+from runbook._util.shell_text import quote
 from runbook.hosts.executions.execution import MAIN, main_lines
 from runbook.hosts.executions.script_text import KEPT, shown, shown_output
-from runbook.hosts.ssh.shell import heredoc, quote
+from runbook.hosts.ssh.shell import heredoc
 from runbook.steps import yum
 
 PLANTED = "zebra-crossing-7"

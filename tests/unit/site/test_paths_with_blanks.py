@@ -12,10 +12,10 @@ from typing import Any
 
 import pytest
 
+from runbook._util.shell_text import quote
 from runbook.engine.hosts import Output
 from runbook.errors import ParameterError
 from runbook.hosts.facts.disks import Disk
-from runbook.hosts.ssh.shell import quote
 from runbook.overview import checks
 from runbook.overview.host_report import HostReport
 from runbook.places.volumes import host_data

@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import PurePosixPath
 
+from runbook._util.shell_text import quote
 from runbook.engine.hosts import Hosts
 from runbook.hosts.facts import Found, HostFacts
 from runbook.hosts.facts.containers import running_containers
@@ -19,7 +20,6 @@ from runbook.hosts.facts.disks import MOUNTS, Disk, DiskSpace, locate_on_server,
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileText, PathStatus, RealPath, text_of
 from runbook.hosts.ssh.session import SshSession
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.streams import read_stream
 from runbook.operations.backup.archives import list_script
 from runbook.operations.backup.data.summary import ATTRIBUTES, TreeSummary

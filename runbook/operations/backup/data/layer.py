@@ -5,10 +5,10 @@ from collections.abc import Collection, Generator, Iterable, Iterator
 from contextlib import closing, suppress
 from pathlib import PurePosixPath
 
+from runbook._util.shell_text import quote
 from runbook.engine.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.errors import BackupError, StepFailed
 from runbook.hosts.facts.containers import AllContainers, ContainerDetails, InspectedContainer
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.streams import read_stream
 from runbook.operations.backup.archives import members
 from runbook.operations.backup.data.directory import AppDirectory, build_archive_script, read_archive

@@ -16,10 +16,10 @@ An empty `lost+found` stays in place: mklost+found(8) has reserved blocks for it
 from dataclasses import dataclass
 from datetime import datetime
 
+from runbook._util.shell_text import quote
 from runbook.engine.hosts import Hosts
 from runbook.hosts.facts.disks import DiskUsage
 from runbook.hosts.facts.files import LinkEntries
-from runbook.hosts.ssh.shell import quote
 from runbook.operations.backup.data.directory import WORK, WORK_STAGED, WORK_SWITCH, XATTRS, AppDirectory
 from runbook.steps.labels import TYPE
 

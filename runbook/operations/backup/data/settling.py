@@ -5,6 +5,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 
+from runbook._util.shell_text import quote
 from runbook.engine.changing import begin_change
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Status
@@ -12,7 +13,6 @@ from runbook.engine.results import StepResult
 from runbook.errors import BackupError, StepFailed
 from runbook.events import emit_note
 from runbook.hosts.facts.system import Clock
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.streams import serving, write_stream
 from runbook.places.place import Place
 

@@ -4,7 +4,7 @@ import posixpath
 from dataclasses import dataclass
 from datetime import datetime
 
-from runbook.hosts.ssh.shell import quote
+from runbook._util.shell_text import quote
 from runbook.operations.backup.data.directory import AppDirectory, build_archive_script
 
 

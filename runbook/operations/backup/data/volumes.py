@@ -12,10 +12,10 @@ from dataclasses import dataclass
 import msgspec
 
 from runbook._util.decoding import from_builtins
+from runbook._util.shell_text import quote
 from runbook.errors import BackupError
 from runbook.hosts.facts.docker import DockerInfo
 from runbook.hosts.facts.host import HostFacts
-from runbook.hosts.ssh.shell import quote
 from runbook.operations.backup.data.directory import AppDirectory
 from runbook.places.files import is_database
 from runbook.places.place import Place

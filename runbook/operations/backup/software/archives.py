@@ -8,8 +8,8 @@ from contextlib import closing
 from functools import partial
 
 from runbook._util.pipes import pipeline
+from runbook._util.shell_text import quote
 from runbook.engine.hosts import UPLOAD_DEADLINE, Hosts
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.streams import read_stream
 from runbook.operations.backup.software.harvest import COUNT, Harvest
 from runbook.operations.backup.software.installed import InstalledFiles

@@ -6,7 +6,7 @@ Sources: dpkg-query(1); Debian's package `libzookeeper-java`, which has its jars
 import re
 from dataclasses import dataclass
 
-from runbook.hosts.ssh.shell import quote
+from runbook._util.shell_text import quote
 
 # A JVM keeps the jars of its class path open. grep and find also fail for a process that has just ended, so only their
 # output shows that they work.

@@ -17,13 +17,14 @@ from typing import IO
 from runbook._util.hashing import file_sha256, sha256
 from runbook._util.paths import open_regular
 from runbook._util.pipes import pipeline
+from runbook._util.shell_text import quote
 from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
 from runbook.events import Note, emit_note
 from runbook.hosts.facts import HostFacts, Unknown
 from runbook.hosts.facts.files import FileDigest, PathStatus
 from runbook.hosts.facts.packages import ChangedFile, ChangedFiles, PackageHeader
-from runbook.hosts.ssh.shell import heredoc, quote
+from runbook.hosts.ssh.shell import heredoc
 from runbook.hosts.ssh.state_directory import state_path
 from runbook.hosts.ssh.streams import CHUNK, read_stream
 from runbook.operations.backup.archives import require_arrival

@@ -14,13 +14,13 @@ from kazoo.exceptions import KazooException
 from kazoo.handlers.threading import KazooTimeoutError
 
 from runbook._util.concurrency import poll
+from runbook._util.shell_text import quote
 from runbook.engine.hosts import Hosts
 from runbook.errors import ServiceError, StepFailed
 from runbook.hosts.facts.processes import ProcessDetails
 from runbook.hosts.ssh import routes
 from runbook.hosts.ssh.full_disks import DOCKER_ROOT, writing_to
 from runbook.hosts.ssh.routed_kazoo import KazooClient
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.streams import serving
 from runbook.services.common.daemon.containers import DaemonContainer, daemon_containers
 from runbook.services.common.zookeeper_session import ANSWER_TIMEOUT, LOG, digests_of

@@ -4,13 +4,13 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from runbook._util.shell_text import quote
 from runbook.engine.change import Change
 from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileText, FileTree, text_of
-from runbook.hosts.ssh.shell import quote
 from runbook.services.common.daemon.flag_source import FlagSource
 from runbook.services.common.daemon.launch import Launch
 from runbook.steps.files import put_away

@@ -13,6 +13,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Self
 
+from runbook._util.shell_text import quote
 from runbook._util.wording import plural
 from runbook.engine.change import Change
 from runbook.engine.diff import Differences, unified_diff
@@ -25,7 +26,7 @@ from runbook.hosts.facts.files import PathStatus
 from runbook.hosts.facts.packages import InstalledPackage, OwningPackage
 from runbook.hosts.facts.paths import HostFile
 from runbook.hosts.facts.system import Clock
-from runbook.hosts.ssh.shell import heredoc, quote
+from runbook.hosts.ssh.shell import heredoc
 from runbook.services.common.daemon.costs import (
     Cost,
     add_cost_gates,

@@ -2,9 +2,9 @@
 
 import re
 
+from runbook._util.shell_text import quote
 from runbook.hosts.facts import Found, HostFacts
 from runbook.hosts.facts.files import FileText
-from runbook.hosts.ssh.shell import quote
 from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.mesos.model import TaskRecord
 

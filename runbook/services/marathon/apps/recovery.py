@@ -20,6 +20,7 @@ from operator import itemgetter
 import pandas as pd
 
 from runbook._util.hashing import sha256
+from runbook._util.shell_text import quote
 from runbook._util.wording import plural
 from runbook.engine.active_checks import ActiveCheck
 from runbook.engine.change import Change
@@ -31,7 +32,6 @@ from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts.lines import facts
-from runbook.hosts.ssh.shell import quote
 from runbook.secrets import mask
 from runbook.services.marathon.apps.data import AppTransition, guarded
 from runbook.services.marathon.apps.drill_kills import note_kill

@@ -9,6 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
+from runbook._util.shell_text import quote
 from runbook._util.wording import first, plural
 from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change
@@ -22,7 +23,6 @@ from runbook.events import Note, emit_note
 from runbook.hosts.facts import HostFacts, Unknown
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import DirectoryEntries
-from runbook.hosts.ssh.shell import quote
 from runbook.secrets import reveal
 from runbook.services.marathon.definitions import App, app_of
 from runbook.services.marathon.instances.steps import desired

@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from runbook._util.shell_text import quote
 from runbook._util.wording import plural
 from runbook.engine.active_checks import ActiveCheck
 from runbook.engine.change import Change
@@ -20,7 +21,6 @@ from runbook.errors import DeploymentFailed
 from runbook.hosts.facts import Found, Missing
 from runbook.hosts.facts.images import InspectedImage
 from runbook.hosts.facts.system import ProgramPath
-from runbook.hosts.ssh.shell import quote
 from runbook.services.marathon.apps.deployments import AbsentApp, follow
 from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.apps.room import Room

@@ -8,13 +8,13 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from runbook._util.shell_text import quote
 from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.change import Change
 from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.files import text_of
-from runbook.hosts.ssh.shell import quote
 from runbook.services.common.daemon.flag_source import Edit
 from runbook.services.common.daemon.flags import Flags
 from runbook.services.common.daemon.steps import AllowUnitStart, ConfiguredDaemon

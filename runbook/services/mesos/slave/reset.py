@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
+from runbook._util.shell_text import quote
 from runbook._util.wording import plural
 from runbook.engine.change import Change, ChangePayload, ChangeReview
 from runbook.engine.checks import Precondition
@@ -16,7 +17,6 @@ from runbook.hosts.facts.docker import LEAVE_STOPPED
 from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import LinkStatus
 from runbook.hosts.facts.units import NO_UNIT, Unit
-from runbook.hosts.ssh.shell import quote
 from runbook.services.mesos.flags import SLAVE
 from runbook.services.mesos.slave.info import Incompatibility
 from runbook.services.mesos.workload import WORKLOAD_FACTS, MesosWorkload, RunningExecutor, described, listings_of

@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 
+from runbook._util.shell_text import quote
 from runbook.engine.hosts import Hosts
 from runbook.errors import HostUnreachable, StepFailed
 from runbook.hosts.facts import HostFacts, Unknown
 from runbook.hosts.facts.container_files import ContainerFile, RegistryFiles
 from runbook.hosts.facts.files import PathStatus
-from runbook.hosts.ssh.shell import quote
 from runbook.operations.adopt import containers
 from runbook.services.registry import garbage, steps
 from runbook.services.registry.garbage import RunGarbageCollector
