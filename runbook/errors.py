@@ -157,6 +157,10 @@ class SecretError(RunbookError):
     """A referenced secret cannot be read, or cannot be masked."""
 
 
+class SecretsUnknown(RunbookError):
+    """A log is not shown, because the secrets of its task are not known."""
+
+
 # reaching hosts
 
 

@@ -18,7 +18,7 @@ from typing import Any, ClassVar, Self
 
 from runbook._util import concurrency
 from runbook._util.wording import size
-from runbook.secrets import redact_data
+from runbook.secrets import mask_outputs, redact_data
 
 REPORT_INTERVAL = 1.0
 """Seconds between two progress events of a stream."""
@@ -72,10 +72,17 @@ def muted() -> Iterator[None]:
         _is_muted.reset(token)
 
 
+def mask_event(event: Event) -> Event:
+    """Return an event without secrets. A script that was sent, and a diff, have passed the rules for their kind."""
+    if event.get("event") == "sent":
+        return dict(redact_data(event))
+    return {key: redact_data(value) if key == "diff" else mask_outputs(value) for key, value in event.items()}
+
+
 def _notify_observers(event: Event) -> None:
     """Mask the secrets in an event, and call each observer with its own copy."""
     if observers := _observers:
-        masked: Event = redact_data(event)
+        masked: Event = mask_event(event)
         for observer in observers:
             observer(dict(masked))
 

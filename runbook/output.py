@@ -1,6 +1,6 @@
-"""Keep every line that a notebook's Jupyter kernel prints, and mask the known secrets in it.
+"""Keep every line that a notebook's Jupyter kernel prints, and mask the secrets in it.
 
-Masking in the kernel covers prints, results, displays and tracebacks, whichever program runs the notebook.
+Masking in the kernel covers prints, results, displays, tracebacks and widgets, whichever program runs the notebook.
 
 ipykernel publishes output on a ZeroMQ socket that drops messages without an error when its reader falls 1,000 messages
 behind (nteract/nteract#4188). `keep_all` makes that socket wait for the reader (ZMQ_XPUB_NODROP, zmq_setsockopt(3)),
@@ -13,6 +13,7 @@ chapter, to the journal (`output_cut`).
 
 import atexit
 import contextlib
+import os
 import sys
 import threading
 from collections import deque
@@ -21,6 +22,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from runbook.errors import RunbookError
+lazy from runbook.secrets.exits import MaskedStream, mask_outputs  # a command without a kernel may not need pydantic
 
 PATIENCE = 20.0
 """Seconds to wait for a reader; less than the 30 s after which ipykernel gives up ending its output thread."""
@@ -33,6 +35,7 @@ KEPT = 1000
 
 OUTPUT = frozenset({"stream", "display_data", "update_display_data", "execute_result"})
 _OF_CELLS = OUTPUT | {"error", "clear_output"}
+_OF_WIDGETS = frozenset({"comm_open", "comm_msg"})
 DELIMITER = b"<IDS|MSG>"  # jupyter_client.session.DELIM
 
 _publisher: Publisher | None = None
@@ -54,8 +57,28 @@ def keep_all() -> None:
     _publisher = Publisher(thread, kernel.session)
     thread.schedule(_publisher.install)
     _keep_main_pipe(thread)
+    for stream in (sys.stdout, sys.stderr):
+        if (copy := getattr(stream, "_original_stdstream_copy", None)) is not None:
+            _mask_echo(copy)
     atexit.register(thread.schedule, _publisher.release)
     atexit.register(_stop_control_thread, kernel.control_thread)
+
+
+def _mask_echo(descriptor: int) -> None:
+    """Mask what ipykernel copies to its own terminal: the output of child processes (`OutStream._watch_pipe_fd`)."""
+    terminal, (reading, writing) = os.dup(descriptor), os.pipe()
+    os.dup2(writing, descriptor)
+    os.close(writing)
+    atexit.register(os.dup2, terminal, descriptor)  # the thread ends before the kernel's last words
+    stream = MaskedStream()
+
+    def copy() -> None:
+        with open(reading, errors="replace", encoding="utf-8", newline="") as lines:
+            for line in lines:
+                with contextlib.suppress(OSError):  # without a terminal, the pipe must still be emptied
+                    os.write(terminal, stream.feed(line).encode())
+
+    threading.Thread(target=copy, name="masked echo", daemon=True).start()
 
 
 def _keep_main_pipe(thread: Any) -> None:
@@ -127,15 +150,13 @@ class Publisher:
     """Sends a kernel's messages. All methods except `report` and `await_thread` run in ipykernel's output thread."""
 
     def __init__(self, thread: Any, session: Any) -> None:
-        from runbook.secrets import redaction  # imports pydantic, which a command without a kernel may not need
-
-        self._secrets = redaction
         self.listener: Callable[[str, str, dict[str, Any]], None] | None = None
         self._thread = thread
         self._session = session
         self._send: Callable[..., Any] = thread.socket.send_multipart
         self._held: list[Message] = []  # text of one stream that will be sent as one message
-        self._unfinished: dict[str, tuple[Message, str]] = {}  # by stream: printed text that may begin a secret
+        self._streams = {name: MaskedStream() for name in ("stdout", "stderr")}
+        self._last_printed: dict[str, Message] = {}  # by stream, of which something may be waiting
         self._pausing = False
         self._stalled = False
         self._kept: deque[tuple[Sequence[bytes], dict[str, Any]]] = deque()
@@ -159,24 +180,24 @@ class Publisher:
         if message is not None and message.kind == "stream":
             self._send_printed(message, options)
             return
-        unfinished, self._unfinished = self._unfinished, {}
-        for printed, text in unfinished.values():
-            self._forward_text(printed, text, {})
-        if message is not None and message.kind in _OF_CELLS:
-            raw = message.content.decode(errors="replace")
-            if self._secrets.redact(raw) != raw:  # it knows their forms in JSON, so most messages need no parsing
-                message.content = self._session.pack(self._secrets.redact_data(self._session.unpack(message.content)))
-                frames = self._build_signed_frames(message)
+        while self._last_printed:
+            name, printed = self._last_printed.popitem()
+            if rest := self._streams[name].flush():
+                self._forward_text(self._renew_header(printed), rest, {})
+        if message is not None and message.kind in _OF_CELLS | _OF_WIDGETS:
+            content = self._session.unpack(message.content)
+            # An echo returns what the user has just typed. A masked one would overwrite that.
+            is_echo = message.kind == "comm_msg" and content["data"].get("method") == "echo_update"
+            if not is_echo and (masked := mask_outputs(content)) != content:
+                message.content = self._session.pack(masked)
+                frames = [*self._build_signed_frames(message), *frames[len(message.topic) + 6 :]]  # and its buffers
         self._forward(frames, options, message)
 
     def _send_printed(self, message: Message, options: dict[str, Any]) -> None:
-        """Send printed text without secrets, also those that a flush has split. Update `_unfinished`."""
+        """Send printed text without secrets, also those that a flush has split."""
         content = self._session.unpack(message.content)
-        _, before = self._unfinished.pop(content["name"], (None, ""))
-        text, rest = self._secrets.split_unfinished(before + content["text"])
-        if rest:
-            self._unfinished[content["name"]] = self._renew_header(message), rest
-        if text:
+        self._last_printed[content["name"]] = message
+        if text := self._streams[content["name"]].feed(content["text"]):
             self._forward_text(message, text, options)
 
     def _renew_header(self, message: Message) -> Message:

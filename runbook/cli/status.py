@@ -15,7 +15,7 @@ lazy from runbook.cluster.causes import text
 lazy from runbook.cluster.causes.diagnosis import Diagnosis
 lazy from runbook.overview.changed_text import comparison_lines
 lazy from runbook.overview.status import ClusterStatus
-lazy from runbook.secrets import redact, redact_data
+lazy from runbook.secrets import mask_output, mask_outputs
 lazy from runbook.site import Site
 lazy from runbook.site.rollout_secrets import register_secrets
 lazy from runbook.views.marks import MARKS
@@ -50,13 +50,13 @@ def status(ctx: click.Context, site: Path, as_json: bool, without: tuple[str, ..
     with telling_waits():
         result = ClusterStatus.ask(loaded, explain=True, without=without)
     if as_json:  # only known secrets: masking by names would hide the state of an app such as /token-service
-        click.echo(json.dumps(redact_data(_build_json_data(result)), indent=2))
+        click.echo(json.dumps(mask_outputs(_build_json_data(result)), indent=2))
     else:
         if result.applying:
             echo(f"an apply is running: {result.applying}")
         _print_parts(result)
         for line in _explain_status(result):
-            echo(redact(line))
+            echo(mask_output(line))
         limit = " (no host could be read)" if result.no_host_read else ""
         click.echo(f"{result.site}: {result.state}{limit}")
     ctx.exit(result.exit_status)
@@ -81,7 +81,7 @@ def _print_parts(result: ClusterStatus) -> None:
     table = Table.grid(padding=(0, 2))
     for part in result.parts:
         mark = MARKS[part.state]
-        table.add_row(Text(f"{mark.symbol} {part.part}", mark.tone.style), Text(redact(part.summary)))
+        table.add_row(Text(f"{mark.symbol} {part.part}", mark.tone.style), Text(mask_output(part.summary)))
     print_table(table)
 
 

@@ -7,7 +7,8 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from runbook._util.hashing import sha256
-from runbook.secrets import MASK, mask, mask_message, redact
+from runbook.secrets import MASK, mask_message, redact
+from runbook.secrets.masking import mask_file
 from runbook.secrets.words import is_secret_value
 
 ABSENT = "-"
@@ -48,7 +49,7 @@ def unified_diff(path: str, before: bytes | None, after: bytes | None) -> str:
     header, body = "".join(lines[:2]), "".join(lines[2:])
     if any(len(side) == 1 and is_secret_value(path.rpartition("/")[2], side[0].strip()) for side in (old, new)):
         body = re.sub(r"(?m)^([-+ ]).+", rf"\1{MASK}", body)  # the file of a flag, which its name gives away
-    return (header + masked_diff(body, mask)).translate(_VISIBLE)
+    return (header + masked_diff(body, mask_file)).translate(_VISIBLE)
 
 
 @lru_cache(maxsize=256)  # most hosts have the same content

@@ -22,7 +22,7 @@ from runbook.records import files, journal, record
 from runbook.records.journal import MALFORMED, Entry, Fault
 from runbook.records.record import REPORT
 from runbook.run.approvals import last_plan
-from runbook.secrets import redact_data
+from runbook.secrets import mask_outputs
 
 FORMAT = 3
 """Format of new fleet records; to be increased when the same journal leads to a different `fleet.json`."""
@@ -86,7 +86,7 @@ class FleetRecord:
 
     def add(self, event: str, **fields: Any) -> None:
         """Append an event to the journal with secrets masked, sync it, update `history`, and call `listener`."""
-        entry = self._journal.append({"event": event, **redact_data(msgspec.to_builtins(fields))})
+        entry = self._journal.append({"event": event, **mask_outputs(msgspec.to_builtins(fields))})
         self.history.add(entry)
         self.listener(entry)
 

@@ -37,7 +37,7 @@ from runbook.run.approvals.reviewed_plan import ReviewedPlan
 from runbook.run.kernels import fork_server
 from runbook.run.rollout import own_code, start
 from runbook.run.rollout.request import FleetMark, RolloutRequest
-from runbook.secrets import mask, redact, redact_data
+from runbook.secrets import mask, mask_output, redact_data
 from runbook.site import Site
 
 LOG = "last.log"
@@ -76,7 +76,7 @@ class SiteProcess:
         except RunbookError as error:
             text = str(error)
         except Exception as error:  # noqa: BLE001 (only masked text may leave this process)
-            print(redact(traceback.format_exc()), file=sys.stderr)
+            print(mask_output(traceback.format_exc()), file=sys.stderr)
             text = f"{type(error).__name__}: {error}"
         return SiteAnswer(begun=not is_question and (self._may_be_begun or self._record.exists()), error=mask(text))
 

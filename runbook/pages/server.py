@@ -43,7 +43,7 @@ from runbook.run.chapter import Chapter
 from runbook.run.kernels import jupyter_environment
 from runbook.run.kernels.kernelspecs import OwnPython
 from runbook.run.notebooks import Notebook
-from runbook.secrets import redact, register
+from runbook.secrets import mask_output, register
 from runbook.site import Site
 
 IDLE_TIMEOUT = 600
@@ -307,7 +307,7 @@ def _mask_log_record(entry: logging.LogRecord) -> bool:
 
     The warning that saved outputs are not trusted is dropped, because the notebook has none.
     """
-    entry.msg, entry.args = redact(entry.getMessage()), ()
+    entry.msg, entry.args = mask_output(entry.getMessage()), ()
     return not entry.msg.endswith("is not trusted")
 
 

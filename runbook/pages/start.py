@@ -7,7 +7,7 @@ from pathlib import Path
 from runbook.errors import RunbookError
 from runbook.overview.status import ClusterStatus
 from runbook.run.workspace.state import StatusPanel
-from runbook.secrets import redact
+from runbook.secrets import mask_output
 from runbook.site import Site
 from runbook.views.findings import Severity
 
@@ -30,4 +30,4 @@ def status(site_file: str | Path) -> StatusPanel:
     caption = f"{site.name}: {state} at {datetime.now(UTC):%Y-%m-%d %H:%M} UTC"
     if state is not Severity.OK:
         caption += f"; for the cause, run: runbook status {shlex.quote(str(site_file))}"
-    return StatusPanel(caption, tuple((part, state, redact(summary)) for part, state, summary in rows))
+    return StatusPanel(caption, tuple((part, state, mask_output(summary)) for part, state, summary in rows))

@@ -34,6 +34,8 @@ from runbook.secrets.words import (
 )
 
 Span = tuple[int, int]
+_PLACEHOLDER = re.compile(r"""['"]?(?:env:[A-Z_]|file:[\w/~.]|keyring:\w|[…‹]|\*\*\*\\n)|"?\$\{?[A-Z_]+\}?"? """)
+"""The beginning of what a message has in the place of a secret: a reference, an omission, or a variable."""
 _SHORT = 1000  # characters; a longer text nearly always has one of the `MARKS`
 
 
@@ -71,9 +73,10 @@ def mask_data(data: Any) -> Any:
     return redact_data(_mask_data_by_look(_mask_by_structure(redact_data(data))))
 
 
-def mask_message(text: str) -> str:
+def mask_message(text: str, *, is_note: bool = False) -> str:
     """Return a text that a step wrote, such as its summary, without the secrets that it quotes.
 
+    A person's note keeps the values of variables that neither by name nor by look are secret.
     Unlike `mask`, this keeps prose about secrets, and references to them.
 
     >>> mask_message("the secret mysql.password differs: serve --password x")
@@ -81,7 +84,19 @@ def mask_message(text: str) -> str:
     """
     if len(text) < _SHORT and not may_have_secret(text):
         return redact(text)
-    return redact(_mask_by_look(_apply_rules(PRIVATE_KEY.sub(MASK, redact(text)), _MESSAGE_RULES)))
+    text = PRIVATE_KEY.sub(MASK, redact(text))
+    if not is_note:
+        text = _replace_spans(text, [span for span in _find_in_json(text) if not _PLACEHOLDER.match(text, span[0])])
+    return redact(_mask_by_look("".join(_mask_triggered_lines(text, _NOTE_RULES if is_note else _MESSAGE_RULES))))
+
+
+def mask_file(text: str) -> str:
+    """Return the content of a file as `mask` does, but with one word as the value of `-e NAME=`: a file has quotes.
+
+    >>> mask_file("docker exec -e PGPASSWORD=x db pg_dumpall -h db")
+    'docker exec -e PGPASSWORD=*** db pg_dumpall -h db'
+    """
+    return redact(_mask_by_look(_mask_by_patterns(redact_cut(text), _FILE_RULES)))
 
 
 def mask_arguments(text: str) -> str:
@@ -191,7 +206,7 @@ _PROSE = f"passw|passphrase|secret|credential|{TOKEN}|private[_-]?key"
 # Messages such as sudo's "a password is required" and MySQL's "(using password: YES)" must stay readable.
 _NO_VALUE = (
     r"(?:is|was|are|has|must|for|of|from|in|to|and|or|not|required|expired|authentication|server|option|files?"
-    r"|attempts?)(?![^\s.,:;])"
+    r"|attempts?|\|\|?|&&)(?![^\s.,:;])"
 )
 
 
@@ -218,7 +233,7 @@ _PRINTED_VARIABLE: _Rules = (
     # the rest of the line if that has other options, and otherwise one word.
     (
         ("-e",),
-        rf"""{_ENV_OPTION} [\w.*-]++=
+        rf"""{_ENV_OPTION} [\w.*-]++= (?!\*\*\*(?!\S))
             (?P<value> (?=['"]){_SHELL_WORD}
               | (?![ \t]+-) (?: [^\n]{{1,4096}}?(?=[ \t]+{_DOCKER_OPTION}) | [^\n]{{1,4096}}?[ \t]--?[a-z][^\n]* )
               | {_SHELL_WORD})""",
@@ -260,8 +275,11 @@ _QUOTED_PAIR: _Rules = (
     ),
 )
 _SYNTAX_RULES = (*_QUOTED_VARIABLE, *_PRINTED_VARIABLE, *_STRUCTURES, *_CERTAIN_OPTIONS, *_QUOTED_PAIR)
-_MESSAGE_RULES: _Rules = (
-    *_SYNTAX_RULES,
+_SETTING = rf"[\w.-]*?(?:{WORDS}|passw(?:or)?d|passphrase) [ \t]+=[ \t]*+"
+_NOTE_RULES: _Rules = (
+    *_STRUCTURES,
+    *_CERTAIN_OPTIONS,
+    *_QUOTED_PAIR,
     # --name x, NAME=x
     (
         _NAMES,
@@ -272,6 +290,9 @@ _MESSAGE_RULES: _Rules = (
     (_NAMES, rf"""['"] (?!(?<=\{{.)secret['"]) (?=[\w.-]*?(?:{WORDS}))[\w.-]++['"]:[ \t]* (?P<value>{_QUOTED})"""),
     # a line `name: x` of a diff, with one value
     (_NAMES, rf"""(?m:^ [-+ \t]*+ (?=[\w.-]*?(?:{WORDS}))[\w.-]++:[ \t]+ (?P<value>{_QUOTED}|\S+) \r?$)"""),
+    # a line `name = x` of a configuration file; within a line, as in a table, the value is one word
+    (_NAMES, rf"""(?m:^) [ \t]*+ {_SETTING} (?P<value>[^\r\n]+)"""),
+    (_NAMES, rf"""(?<!\S) {_SETTING} (?P<value>{_SHELL_WORD})"""),
     # `+env NAME: a b`, `-name = a b`: a line with a sign is no prose. A reference and `(another secret)` are kept.
     (
         _NAMES,
@@ -279,6 +300,7 @@ _MESSAGE_RULES: _Rules = (
             (?::[ \t]|[ \t]+=)[ \t]*+ (?! \{{ | (?:\([a-z ]+\)|['"]?\*\*\*['",]*)(?m:$) ) (?P<value>[^\r\n]+)""",
     ),
 )
+_MESSAGE_RULES: _Rules = (*_QUOTED_VARIABLE, *_PRINTED_VARIABLE, *_NOTE_RULES)
 _NAMED_VALUE: _Rules = (
     # --name x, NAME=x, name: x, name x
     (
@@ -286,7 +308,7 @@ _NAMED_VALUE: _Rules = (
         rf"""(?<![\w.*-]) (?:
               (?=-[\w.-]*?(?:{WORDS})|--[\w.-]*\*\*\*)[\w.*-]++(?>\s|\\\n)++(?=[^\s-])  # also in the next line
             | (?=[\w.-]*?(?:{WORDS}|\*\*\*))[\w.*-]++(?:=(?!\*\*\*['"])|[ \t]+=[ \t]*)
-            | (?=[\w.-]*?(?:{WORDS}))[\w.-]++["']?:[ \t]*+(?!(?:YES|NO)\)|\{{\s*["}}]|\[\s*(?:\]|"\*\*\*"))
+            | (?<!\$) (?=[\w.-]*?(?:{WORDS}))[\w.-]++["']?:[ \t]*+(?!(?:YES|NO)\)|\{{\s*["}}]|\[\s*(?:\]|"\*\*\*"))
             | (?=[\w.-]*?(?:{_PROSE}))[\w.-]++[ \t]++(?=[^\s-])(?!\\\n|{_NO_VALUE})
             ) (?P<value>\[[^\]\n]{{0,4096}}+\](?![^\s,;}}]) | {_SHELL_WORD})""",
     ),
@@ -303,6 +325,7 @@ _SCRIPT_RULES: _Rules = (
     *_QUOTED_PAIR,
     *_NAMED_VALUE,
 )
+_FILE_RULES: _Rules = (*_CERTAIN_OPTIONS, *_SCRIPT_RULES)
 _TRIGGERS = sorted({word for words, _ in (*_RULES, *_MESSAGE_RULES, *_SCRIPT_RULES) for word in words})
 _TRIGGER = compile_marks(_TRIGGERS)
 PRIVATE_KEY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\Z)", re.DOTALL)
@@ -310,11 +333,13 @@ _JSON_START = re.compile(r'\{\s*"|\[\s*["{]')
 _NAME_BEFORE = re.compile(
     r"""(?<![\w.*-]) (?: ([\w.*-]++)['"]?[ \t]*[:=]\s* | (-[\w.*-]++)[ \t]+ ) ['"]?\Z""", re.VERBOSE
 )
+_SUBSTITUTION = re.compile(r""""?(?:\$\{[A-Z_]+:-)?\$\((?!echo|printf)[a-z/][\w/.-]*[ )]""")
+"""The beginning of a value that a command prints. A reviewer must see that command."""
 _DECODER = json.JSONDecoder()
 
 
-def _mask_by_patterns(text: str) -> str:
-    return "".join(_mask_triggered_lines("".join(_rewrite_embedded_json(PRIVATE_KEY.sub(MASK, text)))))
+def _mask_by_patterns(text: str, rules: _Rules = _RULES) -> str:
+    return "".join(_mask_triggered_lines("".join(_rewrite_embedded_json(PRIVATE_KEY.sub(MASK, text))), rules))
 
 
 def _rewrite_embedded_json(text: str) -> Iterator[str]:
@@ -361,7 +386,7 @@ def _decode_json_at(text: str, start: int) -> tuple[Any, int]:
         size *= 8
 
 
-def _mask_triggered_lines(text: str) -> Iterator[str]:
+def _mask_triggered_lines(text: str, rules: _Rules) -> Iterator[str]:
     """Yield the masked parts of a text. Only lines with a word of a rule are examined, with the two that follow."""
     block: list[str] = []
     left = 0
@@ -371,26 +396,33 @@ def _mask_triggered_lines(text: str) -> Iterator[str]:
             block.append(line)
             continue
         if block:
-            yield _apply_rules("".join(block))
+            yield _apply_rules("".join(block), rules)
             block = []
         yield line
     if block:
-        yield _apply_rules("".join(block))
+        yield _apply_rules("".join(block), rules)
 
 
-def _apply_rules(text: str, rules: _Rules = _RULES) -> str:
+def _apply_rules(text: str, rules: _Rules) -> str:
     """Return a text with the values masked that `rules` match. Only rules whose words it has are tried."""
     lower = text.lower()
     if not _TRIGGER.search(lower):  # as in most texts
         return text
     present = {word for word in _TRIGGERS if word in lower}
+    replace = _mask_unless_placeholder if rules in (_MESSAGE_RULES, _NOTE_RULES) else _mask_matched_value
     for words, pattern in rules:
         if not present.isdisjoint(words):
-            text = _compile_rule(pattern).sub(_mask_matched_value, text)
+            text = _compile_rule(pattern).sub(replace, text)
     return text
 
 
+def _mask_unless_placeholder(match: re.Match[str]) -> str:
+    return match[0] if _PLACEHOLDER.match(match.string, match.start("value")) else _mask_matched_value(match)
+
+
 def _mask_matched_value(match: re.Match[str]) -> str:
+    if _SUBSTITUTION.match(match.string, match.start("value")):
+        return match[0]
     begin, end = _span_within_quotes(match, "value")
     return f"{match.string[match.start() : begin]}{MASK}{match.string[end : match.end()]}"
 
@@ -402,6 +434,7 @@ _FORM_MARK = compile_marks(FORM_MARKS)
 _PAIR = rf"""(?<![\w.-]) (?=[\w.-]*?(?:{_NAME_MARK.pattern})) (?P<name>(?P<option>--)?[\w.-]++)
     (?: = | ['"]:[ \t]*(?=['"]) | (?(option)[ \t]++(?=[^\s-])(?!{_NO_VALUE})|(?!)) ) (?P<value>{_QUOTED}|[^\s'"]+)"""
 _VARIABLE = re.compile(r"\$\w+|\$\{\w+\}|\$\(.*")
+_MYSQL_PROMPTS = re.compile(r"\bmysql(?:admin|dump)? [^\n|;]* -p \Z")
 # What `programs` reports to the export, where a person decides, but an output needs: prose, and the ports, directory
 # or priority after a user, as in `docker run -u web -p 80:80` and `journalctl -u docker -p err`.
 _NO_PASSWORD = re.compile(
@@ -428,7 +461,7 @@ def _mask_by_look(text: str) -> str:
     if _FORM_MARK.search(text):
         text = BY_FORM.sub(MASK, text)
     text = _replace_spans(text, tokens_in_urls(text))
-    return _replace_spans(text, [span for span in find_by_programs(text) if not _is_variable(text, *span)])
+    return _replace_spans(text, [span for span in find_by_programs(text) if not _is_no_password(text, *span)])
 
 
 def _replace_spans(text: str, spans: Sequence[Span]) -> str:
@@ -443,7 +476,10 @@ def _replace_spans(text: str, spans: Sequence[Span]) -> str:
     return MASK.join([*kept, text[position:]])
 
 
-def _is_variable(text: str, start: int, end: int) -> bool:
+def _is_no_password(text: str, start: int, end: int) -> bool:
+    """Return whether what a program takes as its password is a variable or an omission, or MySQL's database."""
+    if text.startswith(("…", "***\\n"), start) or _MYSQL_PROMPTS.search(text, max(0, start - 512), start):
+        return True
     return text[start - 1 : start] != "'" and _VARIABLE.fullmatch(text, start, end) is not None
 
 

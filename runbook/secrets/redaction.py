@@ -23,6 +23,7 @@ It is longer than `MASK`: a mask never contains a secret, so masking always term
 
 _CUT_LINE = 120
 """The length from which a line may have been cut: less than any limit of a probe, with room for masks."""
+_ELLIPSIS = re.compile(r"(\.\.\.|…)")
 
 
 class Secret:
@@ -100,8 +101,10 @@ def _escape_for_json(forms: set[str]) -> set[str]:
 
 def _mask_cut_end(line: str, values: Iterable[str]) -> str:
     """Mask the end of a long line if it is the beginning of one of the secret `values`, and return the line."""
-    if len(line) < _CUT_LINE:
-        return line
+    return line if len(line) < _CUT_LINE else _mask_beginning(line, values)
+
+
+def _mask_beginning(line: str, values: Iterable[str]) -> str:
     ends = (length for value in values for length in range(SHORTEST, len(value)) if line.endswith(value[:length]))
     return line[:-length] + MASK if (length := max(ends, default=0)) else line
 
@@ -159,6 +162,14 @@ class Redactor:
             return text
         return "\n".join(_mask_cut_end(line, known) for line in text.split("\n"))
 
+    def redact_shortened(self, text: str) -> str:
+        """Mask the beginning of a secret before `...` or `…`, where pandas or another program has cut a value."""
+        if not self._known:
+            return text
+        parts = _ELLIPSIS.split(text)
+        parts[:-1:2] = [_mask_beginning(part, self._known) for part in parts[:-1:2]]
+        return "".join(parts)
+
     def split_unfinished(self, text: str) -> tuple[str, str]:
         """Return `redact(text)` in two parts, of which the second may be the beginning of a secret that continues."""
         text = self.redact(text)
@@ -193,4 +204,5 @@ register = _redactor.register
 redact = _redactor.redact
 redact_cut = _redactor.redact_cut
 redact_data = _redactor.redact_data
+redact_shortened = _redactor.redact_shortened
 split_unfinished = _redactor.split_unfinished

@@ -119,7 +119,8 @@ class Readings(Chapter):
 
             run.log(run.tasks("/shop").query("failed").task.iloc[0], "stderr")
 
-        Raises ParameterError; NotFound if its sandbox is gone; and the errors of a host or a Marathon that is silent.
+        Raises ParameterError; NotFound if its sandbox is gone; SecretsUnknown if it cannot be masked; and the errors of
+        a host or a Marathon that is silent.
         """
         if stream not in STREAMS:
             raise ParameterError.of(NOTEBOOK, "stream", f"no stream {stream!r}", "use stdout or stderr")

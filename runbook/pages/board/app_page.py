@@ -11,7 +11,7 @@ import ipywidgets
 import traitlets
 from markupsafe import Markup
 
-from runbook.errors import RunbookError
+from runbook.errors import RunbookError, SecretsUnknown
 from runbook.pages.board import markup, readers, rows
 from runbook.pages.board.actions import KillTask, Restart, Scale
 from runbook.pages.board.labels import Labels
@@ -35,7 +35,8 @@ MOST_INSTANCES = 100_000
 MOST_ENDED = 10
 """The number of ended tasks that are listed."""
 
-ReadOutput = Callable[[KnownTask, str], str]
+ReadOutput = Callable[[KnownTask, str, bool], str]
+"""Takes a task, a stream, and whether the user has asked for a log whose secrets are not known."""
 """Returns the end of a task's `stdout` or `stderr`, masked."""
 
 
@@ -71,6 +72,7 @@ class AppPage:
         self._output_source: Source[str] | None = None
         self._listed: dict[str, KnownTask] = {}
         self._instances: int | None = None
+        self._requested: str | None = None  # the task whose log is shown although its secrets are not known
         self._create_widgets(labels)
         self._show_nothing()
 
@@ -89,6 +91,8 @@ class AppPage:
         self._stream = ipywidgets.ToggleButtons(options=["stdout", "stderr"]).add_class("bd-tabs")
         self._stream.observe(lambda _: self._follow_output(), "value")
         self._following = button(labels("stop"), self._on_follow, labels("follow"))
+        self._anyway = button(labels("anyway"), self._on_anyway, labels("anyway"))
+        set_visible(False, self._anyway)
         self._output = OutputView(label=labels("log"))
         self.tasks = DataTable(
             labels("tasks"),
@@ -99,7 +103,9 @@ class AppPage:
             searchable=False,
         )
         self.fit = DataTable(labels("fit"), rows.fit_columns(labels), labels, self._lock, sort=0)
-        self._log = ipywidgets.VBox([row(self._stream, self._following, self._kill), self._task_note, self._output])
+        self._log = ipywidgets.VBox(
+            [row(self._stream, self._following, self._anyway, self._kill), self._task_note, self._output]
+        )
         self._log.add_class("bd-output")
         fit = ipywidgets.VBox([markup.title(labels("fit")), self.fit]).add_class("bd-half")
         definition = ipywidgets.VBox([markup.title(labels("definition")), self._definition]).add_class("bd-half")
@@ -234,13 +240,20 @@ class AppPage:
             before.close()
 
     def _read_tail(self, task: KnownTask, stream: str, publish: Publish[str]) -> None:
-        publish(self._read_output(task, stream))
+        is_requested = task.id == self._requested
+        warning = f"⚠ {self._labels('unmasked')}\n" if is_requested else ""
+        publish(warning + self._read_output(task, stream, is_requested))
+
+    def _on_anyway(self) -> None:
+        self._requested = self.tasks.selected
+        self._follow_output()
 
     def _on_output(self, source: Source[str]) -> None:
         """Show the task's new output or error, unless another task or stream was selected meanwhile."""
         with self._lock:
             if source is self._output_source:
                 error = source.reading.error
+                set_visible(isinstance(error, SecretsUnknown), self._anyway)
                 self._output.text = error.message if error else source.reading.data or ""
 
     def _on_follow(self) -> None:

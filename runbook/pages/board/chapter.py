@@ -51,10 +51,10 @@ class ClusterBoard(PageChapter):
         if self._marathon is not None:
             self._marathon.close()
 
-    def _read_output(self, task: KnownTask, stream: str) -> str:
+    def _read_output(self, task: KnownTask, stream: str, unknown_ok: bool) -> str:
         """Return the end of a task's output. While a task is followed, its reading keeps the secrets to mask."""
         cluster = self._followed.get(task.id) or Cluster(self.site, self.hosts())
         self._followed = {}  # a reading would keep an error too
-        lines, _ = read_task_log(cluster, task, stream)
+        lines, _ = read_task_log(cluster, task, stream, unknown_ok=unknown_ok)
         self._followed = {task.id: cluster}
         return "".join(f"{line}\n" for line in lines)

@@ -114,6 +114,8 @@ LABELS: Mapping[str, tuple[str, str]] = {
     "kill": ("Kill task…", "终止任务…"),
     "roll_back": ("Roll back…", "回滚…"),
     "follow": ("Follow", "跟随"),
+    "anyway": ("Show it anyway", "仍然显示"),
+    "unmasked": ("The secrets of this task are not known, so they are not masked.", "此任务的机密未知，因此未被遮盖。"),
     "stop": ("Stop", "停止"),
     "back": ("Close app", "关闭应用"),
     "number": ("Instances", "实例数"),

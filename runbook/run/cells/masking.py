@@ -9,7 +9,7 @@ from itertools import starmap
 from typing import Any
 
 from runbook.records import notebook_files
-from runbook.secrets import redact_data
+from runbook.secrets import mask_output, mask_outputs
 from runbook.secrets.cells import GUARD, mask_cell
 
 
@@ -38,18 +38,20 @@ class NotebookSerializer:
 
 
 def mask_stored_cell(stored: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a copy of a notebook's cell, with the secrets masked in its outputs and its code."""
+    """Return a copy of a notebook's cell, with the secrets masked in its outputs and its source."""
     cell = dict(stored)
     if "outputs" in cell:
-        cell["outputs"] = mask_outputs(cell)
-    if cell["cell_type"] == "code" and (source := mask_cell(cell["source"])) != cell["source"]:
-        cell["source"] = GUARD + source
+        cell["outputs"] = mask_cell_outputs(cell)
+    if cell["cell_type"] != "code":
+        cell["source"] = mask_output(cell["source"], is_note=True)
+    elif (source := mask_cell(cell["source"])) != cell["source"]:
+        cell["source"] = GUARD + source.removeprefix(GUARD)
     return cell
 
 
-def mask_outputs(cell: Mapping[str, Any]) -> list[dict[str, Any]]:
+def mask_cell_outputs(cell: Mapping[str, Any]) -> list[dict[str, Any]]:
     """Return a cell's outputs with the secrets masked. If its source has a secret, reduce tracebacks to the error."""
-    outputs: list[dict[str, Any]] = redact_data(cell["outputs"])
+    outputs: list[dict[str, Any]] = mask_outputs(cell["outputs"])
     for output in outputs:
         if output["output_type"] == "error" and mask_cell(cell["source"]) != cell["source"]:
             output["traceback"] = [f"{output['ename']}: {output['evalue']}"]  # a traceback quotes the cell

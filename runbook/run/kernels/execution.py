@@ -19,11 +19,11 @@ from papermill.log import logger
 from runbook.errors import RecordError
 from runbook.output import OUTPUT
 from runbook.records import files, record
-from runbook.run.cells.masking import NotebookSerializer, mask_outputs
+from runbook.run.cells.masking import NotebookSerializer, mask_cell_outputs
 from runbook.run.kernels.cell_log import LARGEST_OUTPUT, measure_output
 from runbook.run.kernels.kernel import NotebookKernel
 from runbook.run.kernels.pulse import Pulse
-from runbook.secrets import redact, redact_data
+from runbook.secrets import mask_output, mask_outputs
 from runbook.secrets.cells import mask_cell
 
 logger.addHandler(logging.NullHandler())  # the notebook contains what papermill logs
@@ -56,12 +56,12 @@ class NotebookState(NotebookExecutionManager):  # type: ignore[misc]
     def stopped(self, cell: NotebookNode, reason: str) -> None:
         """Record that the notebook stopped in `cell`, and why."""
         self.cell_exception(cell)
-        self.nb.metadata.papermill["stopped"] = redact(reason)
+        self.nb.metadata.papermill["stopped"] = mask_output(reason)
 
     def cell_complete(self, cell: NotebookNode, cell_index: int | None = None, **options: Any) -> None:
         """Mask secrets in the outputs of a cell, and record its end."""
         if "outputs" in cell:
-            cell.outputs = nbformat.from_dict(mask_outputs(cell))
+            cell.outputs = nbformat.from_dict(mask_cell_outputs(cell))
         self._holding = cell.cell_type != "code"  # text changes nothing in the file
         super().cell_complete(cell, cell_index, **options)
         self._holding = False
@@ -72,7 +72,7 @@ class NotebookState(NotebookExecutionManager):  # type: ignore[misc]
             if cell.metadata.papermill["status"] == self.PENDING:
                 cell.metadata.papermill["status"] = NOT_RUN
         if "widgets" in self.nb.metadata:
-            self.nb.metadata.widgets = nbformat.from_dict(redact_data(self.nb.metadata.widgets))
+            self.nb.metadata.widgets = nbformat.from_dict(mask_outputs(self.nb.metadata.widgets))
         self._serializer = NotebookSerializer()  # masks all cells with the secrets that are known by now
         super().notebook_complete(**options)
 

@@ -10,7 +10,7 @@ from runbook.records.journal import MALFORMED
 from runbook.records.notebook_files import BANNER_TAG
 from runbook.run.cells import parameter_cells
 from runbook.run.kernels.cell_log import RanCell
-from runbook.secrets import redact
+from runbook.secrets import mask_output
 
 _OF_EARLIER_RUNS = frozenset({BANNER_TAG, "papermill-error-cell-tag"})
 """The tags of cells that a program has added to describe another run."""
@@ -60,7 +60,11 @@ def find_position(passages: Sequence[Passage], ran: RanCell, stored: Cell, previ
 
 def _copy_text_cell(cell: Cell) -> Cell:
     """Return a Markdown or raw cell with its pasted pictures, and without secrets or metadata."""
-    copy = {"cell_type": cell["cell_type"], "metadata": {}, "source": redact("".join(cell["source"]))}
+    copy = {
+        "cell_type": cell["cell_type"],
+        "metadata": {},
+        "source": mask_output("".join(cell["source"]), is_note=True),
+    }
     if cell.get("attachments"):
         copy["attachments"] = cell["attachments"]
     return copy

@@ -28,6 +28,7 @@ from runbook._util.paths import from_notebook
 from runbook.engine.modes import Mode
 from runbook.engine.outcomes import EXIT_STATUSES, Outcome
 from runbook.errors import LockHeld, LockUnavailable, RecordError
+from runbook.events import mask_event
 from runbook.hosts.facts.cache import FactStore
 from runbook.hosts.ssh import passwords, silence
 from runbook.records import banner, files, journal, record
@@ -52,7 +53,6 @@ from runbook.run.rollout.preparation import Preparation, prepare
 from runbook.run.rollout.request import RolloutRequest
 from runbook.run.rollout.side_by_side import Lanes, independent, is_shipped
 from runbook.run.supervision import Terms, supervising
-from runbook.secrets import redact_data
 from runbook.site import settings
 from runbook.views.lines import fitted
 from runbook.views.terminal import SafeConsole
@@ -364,7 +364,7 @@ class _Rollout:
 
     def _record_event(self, **event: Any) -> None:
         """Append an event to the journal, with secrets masked."""
-        self.recording.journal.append(redact_data(event))
+        self.recording.journal.append(mask_event(event))
 
 
 def _insert_banner(

@@ -13,7 +13,7 @@ from typing import Any
 lazy from jupyterlab_server.workspaces_handler import WorkspacesManager
 
 from runbook.run.workspace.copies import START
-from runbook.secrets import redact_data
+from runbook.secrets import mask_outputs
 from runbook.site import settings
 lazy from runbook.run.kernels.kernelspecs import OwnPython
 
@@ -104,8 +104,8 @@ def configuration(record: Path, directory: Path, port: int, retries: int, token:
 
 
 def mask_secrets(model: dict[str, Any], **_: Any) -> None:
-    """Mask known secrets in the outputs of a notebook before it is saved."""
+    """Mask the secrets in the outputs of a notebook before it is saved."""
     if model["type"] == "notebook" and model.get("content"):
         for cell in model["content"]["cells"]:
             if "outputs" in cell:
-                cell["outputs"] = redact_data(cell["outputs"])
+                cell["outputs"] = mask_outputs(cell["outputs"])

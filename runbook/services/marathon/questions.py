@@ -1,19 +1,19 @@
 """The questions to Marathon. A reading of the cluster asks each once."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoNodeError
 
 from runbook.cluster.cluster import Cluster, client_question, question
-from runbook.errors import NotFound, ServiceError
+from runbook.errors import NotFound, SecretsUnknown, ServiceError
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.files import FileTree
-from runbook.secrets.logs import list_secrets
+from runbook.secrets.definitions import list_task_secrets, reads_host_variables
 from runbook.services.common.zookeeper_session import read_children, session_of
 from runbook.services.marathon.client import TIMEOUTS, InstanceView, Marathon
-from runbook.services.marathon.definitions import app_of, app_of_task
+from runbook.services.marathon.definitions import App, app_of, app_of_task
 from runbook.services.marathon.instances.checks import (
     Instances,
     MarathonFramework,
@@ -24,6 +24,7 @@ from runbook.services.marathon.instances.checks import (
     resolve_announced,
     views_of,
 )
+from runbook.services.marathon.model import MarathonApp, seconds
 from runbook.services.marathon.task_history import KnownTask, merge_tasks
 from runbook.services.mesos.model import ClusterState
 from runbook.services.mesos.questions import last_statuses, leader_state, slave_hosts, slave_tasks
@@ -32,6 +33,8 @@ from runbook.site import Site
 from runbook.site.app_chapters import is_demonstration, own_apps
 from runbook.site.secret_files import directory_of
 
+_CLOCKS = 2.0
+"""Seconds by which the clock of a slave may lag behind that of Marathon."""
 LOG_BYTES = 32_768
 """How much of the end of a task's output is read by default."""
 
@@ -176,28 +179,37 @@ def known_tasks(cluster: Cluster, *slaves: str) -> tuple[list[KnownTask], dict[s
 
 
 @question
-def app_secrets(cluster: Cluster, app: str) -> set[str]:
-    """Return the secrets in the environment of every kept version of an app. Raises ServiceError.
-
-    Nothing tells which version an ended task ran.
-    """
+def kept_definitions(cluster: Cluster, app: str) -> list[App]:
+    """Return every version of an app that Marathon has kept. Raises ServiceError."""
     with answering_client(cluster) as marathon:
-        return {secret for kept in marathon.definitions(app) for secret in list_secrets(kept.get("env") or {})}
+        return marathon.definitions(app)
 
 
 def read_task_log(
-    cluster: Cluster, task: KnownTask, stream: str, most: int = LOG_BYTES, facts: HostFacts | None = None
+    cluster: Cluster,
+    task: KnownTask,
+    stream: str,
+    most: int = LOG_BYTES,
+    facts: HostFacts | None = None,
+    *,
+    unknown_ok: bool = False,
 ) -> tuple[list[str], int]:
     """Return the masked lines in the last `most` bytes of a task's `stdout` or `stderr`, and the size of that file.
 
     The task's host is read afresh, unless several calls share its `facts`. Raises NotFound, StepFailed,
-    HostUnreachable, and ServiceError if Marathon does not tell which secrets to mask.
+    HostUnreachable, and ServiceError if Marathon does not tell which secrets to mask. Unless `unknown_ok`, raises
+    SecretsUnknown if they can no longer be known.
     """
     site = cluster.site
     if task.host not in site.names.values():
         hint = "its slave is not in the parameter file, or no longer answers"
         raise NotFound(f"the host of {task.id} is unknown: {task.host}", hint)
-    secrets = app_secrets(cluster, task.app) if app_of_task(task.id) and site.having("marathon") else ()
+    definitions = kept_definitions(cluster, task.app) if app_of_task(task.id) and site.having("marathon") else []
+    if not unknown_ok and (reason := _explain_unknown_secrets(task, definitions)):
+        message = f"the log of {task.id} may have secrets that cannot be masked: {reason}"
+        raise SecretsUnknown(message, f"read it in `runbook board`, or in its sandbox on {task.host}")
+    # Nothing tells which version an ended task ran.
+    secrets = {secret for definition in definitions for secret in list_task_secrets(definition)}
 
     def read(host: HostFacts) -> tuple[TaskOutput | None, list[str]]:
         files = host.value(FileTree(directory_of(task.app))) if app_of_task(task.id) else None
@@ -209,6 +221,18 @@ def read_task_log(
         hint = "a task that was never launched has none, and a slave removes old sandboxes"
         raise NotFound(f"{task.host} has no {stream} of {task.id}", hint)
     return output.mask([*secrets, *in_files]), output.size
+
+
+def _explain_unknown_secrets(task: KnownTask, definitions: Sequence[App]) -> str:
+    """Return why these versions of its app may lack a secret of a task; empty if they do not."""
+    if not definitions:
+        return "Marathon has no definition of its app"
+    times = (seconds(time) for app in definitions for time in (app.get("version"), MarathonApp.of(app).changed_at))
+    if (began := task.started or task.ended) and began + _CLOCKS < min(filter(None, times), default=0.0):
+        return "it is older than every version that Marathon has of its app"
+    if any(map(reads_host_variables, definitions)):
+        return "Docker has read its variables from a file"
+    return ""
 
 
 def answering_client(cluster: Cluster) -> Marathon:

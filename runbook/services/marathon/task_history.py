@@ -5,13 +5,14 @@ the reason or the message of a status (`src/common/http.cpp`). So on Mesos 0.28 
 message.
 """
 
-from collections.abc import Iterable, Mapping
-from functools import lru_cache
+from collections.abc import Callable, Iterable, Mapping
+from functools import cache, lru_cache, partial
 from typing import Any
 
 import msgspec
 
-from runbook.secrets.logs import list_secrets, mask_log
+from runbook.secrets.definitions import list_task_secrets
+from runbook.secrets.logs import mask_log
 from runbook.services.marathon.definitions import app_of_task
 from runbook.services.marathon.model import MarathonTask, seconds
 from runbook.services.marathon.task_failures import name_cause
@@ -58,9 +59,9 @@ def merge_tasks(
     tasks = sorted((_convert_record(record, hosts) for record in records), key=_get_end)
     ended = {task.id: task for task in tasks if not task.is_live}  # a resident task keeps its id
     live = {task.id: task for task in tasks if task.is_live}
-    secrets: dict[str, set[str]] = {}
+    secrets: dict[str, Callable[[], set[str]]] = {}  # most apps have no message to mask
     for app in apps:
-        secrets[app["id"]] = list_secrets(app.get("env") or {})
+        secrets[app["id"]] = cache(partial(list_task_secrets, app))
         for listed in app.get("tasks") or ():
             name = listed["id"]
             if name not in live and name not in ended and listed.get("version"):  # a reservation has no version
@@ -72,7 +73,7 @@ def merge_tasks(
                 live[name].healthy = all(result.get("alive") for result in results)
                 if not live[name].healthy:
                     causes = "; ".join(MarathonTask.of(listed).health_failures)
-                    live[name].message = mask_log(causes, secrets[app["id"]])
+                    live[name].message = mask_log(causes, secrets[app["id"]]())
         if not (failure := app.get("lastTaskFailure")):
             continue
         name, host = failure["taskId"], hosts.get(failure["host"], failure["host"])
@@ -84,10 +85,10 @@ def merge_tasks(
         ended[name].ended = ended[name].ended or seconds(failure.get("timestamp"))
         if ended[name].host == failure.get("slaveId"):
             ended[name].host = host
-        _add_status(ended[name], failure, secrets[app["id"]])
+        _add_status(ended[name], failure, secrets[app["id"]]())
     for name, status in (statuses or {}).items():
         if name in ended and name not in live:
-            _add_status(ended[name], status, secrets.get(ended[name].app, ()))
+            _add_status(ended[name], status, secrets.get(ended[name].app, set)())
     return sorted(tasks, key=_get_end, reverse=True)
 
 

@@ -133,7 +133,7 @@ def _find_key_problems(content: bytes, file: Path, certificate: x509.Certificate
         yield "key", "is encrypted, but the registry cannot ask for a passphrase", "store it unencrypted, with mode 600"
         return
     except ValueError:
-        yield "key", "contains no PEM private key", "use a file that begins with -----BEGIN PRIVATE KEY-----"
+        yield "key", "contains no PEM private key", "use a PEM file whose first line has BEGIN PRIVATE KEY"
         return
     form = (serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
     if key.public_key().public_bytes(*form) != certificate.public_key().public_bytes(*form):

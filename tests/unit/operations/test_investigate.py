@@ -12,7 +12,7 @@ from typing import Any
 import pandas as pd
 import pytest
 
-from runbook.errors import NotFound, ParameterError, ServiceError
+from runbook.errors import NotFound, ParameterError, SecretsUnknown, ServiceError
 from runbook.hosts.facts import Unknown
 from runbook.hosts.facts.disks import Disk, DiskSpace
 from runbook.hosts.facts.logs import LogEnd, LogLines
@@ -206,6 +206,42 @@ def test_the_log_of_an_ended_task_lacks_the_secrets_of_all_versions(run: Reading
     assert "&lt;b&gt;***" in log._repr_html_()
     assert repr(log).startswith(f"stderr of {FAILED} on node1")
     with pytest.raises(NotFound, match=f"node1 has no stdout of {FAILED}"):
+        run.log(FAILED)
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"container": {"docker": {"image": "web", "parameters": [{"key": "env", "value": "API_KEY=otter-Zq8v"}]}}},
+        {"container": {"docker": {"image": "web", "parameters": [{"key": "label", "value": "token=otter-Zq8v"}]}}},
+        {"cmd": "serve --password otter-Zq8v"},
+        {"args": ["serve", "--password", "otter-Zq8v"]},
+        {"labels": {"API_TOKEN": "otter-Zq8v"}},
+        {"uris": ["https://me:otter-Zq8v@files/a.tar"]},
+        {"healthChecks": [{"protocol": "COMMAND", "command": {"value": "mysqladmin -potter-Zq8v ping"}}]},
+    ],
+)
+def test_a_log_lacks_each_secret_of_the_definition(run: Readings, cluster: IncidentCluster, fields) -> None:
+    cluster.answers["marathon"][f"/v2/apps/hello/versions/{OLD}"] |= fields
+    cluster.print(FAILED, "stdout", "logging in with otter-Zq8v now")
+    assert run.log(FAILED) == "logging in with *** now\n"
+
+
+@pytest.mark.parametrize(
+    ("fields", "reason"),
+    [
+        (None, "Marathon has no definition"),
+        ({"version": "2027-01-01T00:00:00.000Z"}, "older than every version"),
+        ({"container": {"docker": {"parameters": [{"key": "env-file", "value": "/etc/web"}]}}}, "from a file"),
+    ],
+)
+def test_no_log_is_returned_whose_secrets_are_forgotten(
+    run: Readings, cluster: IncidentCluster, fields, reason
+) -> None:
+    cluster.answers["marathon"]["/v2/apps/hello/versions"] = {"versions": [NEW] if fields else []}
+    cluster.app.update(fields or {})
+    cluster.print(FAILED, "stdout", "heron-7")
+    with pytest.raises(SecretsUnknown, match=reason):
         run.log(FAILED)
 
 

@@ -158,7 +158,7 @@ def test_every_command_stays_and_no_password(script: str) -> None:
         ('c.run_command(f"mysql -px {name}")', "c.run_command('mysql -p*** ***')"),
         ('%time c.run_command("mysql -px db")', '%time c.run_command("mysql -p*** db")'),
         ('c.run_command(f"mysql -p{password}")', 'c.run_command(f"mysql -p{password}")'),
-        ('print("password: wrong")', 'print("password: wrong")'),
+        ('print("the password is wrong")', 'print("the password is wrong")'),
     ],
 )
 def test_the_commands_of_a_cell_are_masked(source: str, masked: str) -> None:

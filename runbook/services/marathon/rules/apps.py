@@ -13,7 +13,7 @@ from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.containers import InspectedContainer
 from runbook.hosts.facts.listeners import listeners
 from runbook.hosts.facts.logs import LogEnd
-from runbook.secrets.logs import list_secrets
+from runbook.secrets.definitions import list_task_secrets, reads_host_variables
 from runbook.services.common.deployments import instance_url
 from runbook.services.common.rules.docker_restart import with_restart
 from runbook.services.marathon import task_failures
@@ -182,7 +182,8 @@ def last_failure(cluster: ExaminedCluster, app: MarathonApp, delay: float, *, re
                 logs += (line for line in log.lines if failure["taskId"] in line)
             slave_id = failure.get("slaveId") or ""  # Marathon may write null
             if output := read_output(site, host, failure["taskId"], "stderr", 8192, slave_id=slave_id):
-                stderr = output.mask(_list_failed_secrets(cluster, app)) if output.unmasked else ()
+                if output.unmasked and (secrets := _list_failed_secrets(cluster, app)) is not None:
+                    stderr = output.mask(secrets)
                 logs += _find_oom_kills(host, slave_id, output.run) if app.image else ()
     finding = diagnose.explain_last_failure(app, delay, stderr, logs, name)
     if finding.id == task_failures.PORT_TAKEN.id and host is not None:
@@ -192,13 +193,13 @@ def last_failure(cluster: ExaminedCluster, app: MarathonApp, delay: float, *, re
     return finding
 
 
-def _list_failed_secrets(cluster: ExaminedCluster, app: MarathonApp) -> set[str]:
-    """Return the secrets in the environment of an app's last failed task. Raises ServiceError."""
-    secrets = list_secrets(app.raw.get("env") or {})
+def _list_failed_secrets(cluster: ExaminedCluster, app: MarathonApp) -> set[str] | None:
+    """Return the secrets of an app's last failed task; None if they are not known. Raises ServiceError."""
     version = app.raw["lastTaskFailure"].get("version")
-    if version and version != app.raw.get("version"):
-        secrets |= list_secrets((definition_at(cluster, app.id, version) or {}).get("env") or {})
-    return secrets
+    former = definition_at(cluster, app.id, version) if version and version != app.raw.get("version") else app.raw
+    if former is None or reads_host_variables(former):
+        return None
+    return list_task_secrets(app.raw) | list_task_secrets(former)
 
 
 def _find_oom_kills(host: HostFacts, slave_id: str, run: str) -> list[str]:
