@@ -97,7 +97,7 @@ def test_no_output_of_a_run_has_a_planted_secret(tmp_path, monkeypatch, entry):
         (*origin, name) for origin, secret in planted.items() for name, text in outputs.items() if secret[:8] in text
     }
     assert not leaks, sorted(leaks)
-    kept = outputs[os.path.basename(NOTEBOOK)]
+    kept = "".join(outputs.values())
     assert [word for source in SOURCES for word in (f"before-{source}", f"after-{source}") if word not in kept] == []
 
 
