@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from runbook._util.shell_text import quote
 from runbook.errors import StepFailed
 from runbook.hosts.facts.lines import facts
 from runbook.hosts.ssh.shell import (
@@ -20,7 +21,6 @@ from runbook.hosts.ssh.shell import (
     heredoc,
     new_marker,
     question,
-    quote,
 )
 from tests.support.hosts.local import PRESENT, SHELLS, LocalHost
 
