@@ -4,11 +4,8 @@ import json
 import os
 import re
 import shlex
-import subprocess
-import sys
 import uuid
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +23,7 @@ from tests.lab.kubernetes.cluster import Cluster, running_cluster
 from tests.support import guide
 from tests.support.lab.asking import Ask
 from tests.support.lab.chapters import Operate
+from tests.support.lab.export_shell import Workstation
 from tests.support.programs import conda_forge
 
 pytestmark = pytest.mark.long(part="export")
@@ -42,38 +40,6 @@ LISTING = """
 find . -name lost+found -o -exec stat -c '%n %u:%g %a %F' {} + | LC_ALL=C sort
 md5sum 'a b' .hidden hard; stat -c '%h %Y' hard; readlink soft
 """
-
-
-@dataclass
-class Workstation:
-    """A shell in the test's directory, in which `ssh` has the lab's keys."""
-
-    directory: Path
-    environment: dict[str, str]
-    functions: str
-
-    def run(self, script: str, *, fails: bool = False) -> str:
-        """Return the standard output; that of errors if the script is expected to fail."""
-        result = subprocess.run(
-            ["sh", "-ec", f"PATH={shlex.quote(str(Path(sys.executable).parent))}:$PATH\n{self.functions}{script}"],
-            cwd=self.directory,
-            env={**os.environ, **self.environment},
-            input="",
-            capture_output=True,
-            text=True,
-            timeout=900,
-        )
-        assert bool(result.returncode) == fails, f"{script}\n{result.stdout}{result.stderr}"
-        return (result.stderr if fails else result.stdout).strip()
-
-    def export(self, target: str, app: dict[str, Any]) -> None:
-        (self.directory / "app.json").write_text(json.dumps(app))
-        self.run(f"runbook export {target} app.json --to export")
-
-    def commands(self, id: str) -> list[str]:
-        """Return the report's commands that fill the volumes of an app."""
-        apps = json.loads((self.directory / "export/report.json").read_text())["apps"]
-        return [command for app in apps if app["id"] == id for move in app["data"] for command in move["commands"]]
 
 
 @pytest.fixture(scope="module")

@@ -26,9 +26,9 @@ from runbook.site import Site
 from tests.lab.kubernetes import proxies
 from tests.lab.kubernetes.cluster import Cluster, running_cluster
 from tests.lab.kubernetes.proxies import OldNetwork
-from tests.lab.test_export_move import Workstation
 from tests.support import guide
 from tests.support.lab.chapters import changed, is_settled
+from tests.support.lab.export_shell import Workstation
 from tests.support.programs import conda_forge
 
 pytestmark = pytest.mark.long(part="export")

@@ -3,7 +3,6 @@
 import os
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import click
@@ -11,6 +10,7 @@ import pytest
 
 from runbook.cli import EXIT_STATUSES, main
 from runbook.cli.rollout import rollout
+from tests.support.running.command_tree import commands
 
 pytestmark = pytest.mark.slow
 
@@ -52,16 +52,6 @@ def run(
         check=False,
     )
     return done.returncode, done.stdout or b"", done.stderr.decode(errors="replace")
-
-
-def commands(group: click.Group, before: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
-    context = click.Context(group, **main.context_settings)  # a command keeps the help option of its first context
-    for name in group.list_commands(context):
-        command = group.get_command(context, name)
-        if isinstance(command, click.Group):
-            yield from commands(command, (*before, name))
-        else:
-            yield (*before, name)
 
 
 def test_every_command_prints_in_ascii(directory: Path) -> None:

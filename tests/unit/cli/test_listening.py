@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from runbook.cli import main
+from tests.support.running.command_tree import commands
 from tests.support.running.listening import NETWORK, OWN, UNSHARE
 from tests.support.running.notebook_runs import FIXTURES
-from tests.unit.cli.test_cli_output import commands
 
 ROOT = Path(__file__).parents[3]
 PAGE = "docs/reference/limits.md"

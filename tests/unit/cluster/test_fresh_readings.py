@@ -22,11 +22,11 @@ from runbook.services.mesos.slave.guards import leader_precondition
 from runbook.services.zookeeper import guard, questions
 from runbook.services.zookeeper.ensemble import EnsembleMember
 from runbook.services.zookeeper.questions import zookeeper_ensemble
+from tests.support.models.ensembles import FOLLOWER, REFUSING, ensemble, serving
 from tests.support.models.host import on_models
+from tests.support.models.masters import REFUSED, masters
 from tests.support.models.mesos import MesosHost
 from tests.support.samples.mesos_site import site
-from tests.unit.services.mesos.test_mesos_guards import REFUSED, masters
-from tests.unit.services.zookeeper.test_zookeeper_guard import FOLLOWER, REFUSING, ensemble, serving
 
 SITE = site()
 PACKAGE = Path(runbook.__file__).parent

@@ -7,7 +7,7 @@ import pytest
 
 from runbook.engine.modes import Mode, Status
 from runbook.steps import Absent, Directory, Lines
-from tests.unit.engine.test_rollback import OWNER, Shop, shop  # noqa: F401
+from tests.support.hosts.shops import OWNER, Shop, shop  # noqa: F401
 
 HOSTS = 1
 

@@ -9,7 +9,7 @@ from runbook.engine.modes import Status
 from runbook.engine.targets import Limit, Targets
 from runbook.errors import ApplyFailed, CheckFailed, EndpointTimeout, GateRefused
 from tests.support.hosts.loopback import Fleet
-from tests.unit.engine.test_waves import WELL, Restart, restarted, tasks
+from tests.support.hosts.waves import WELL, Restart, restarted, tasks
 
 HOSTS = 3
 ALL = ["node1", "node2", "node3"]

@@ -20,7 +20,7 @@ from runbook.errors import GateRefused
 from runbook.run.approvals.plan_limit import limit_of
 from runbook.steps import Absent, Command, File, Lines, api
 from tests.support.hosts.loopback import Fleet
-from tests.unit.steps.test_api_step import Service, Value
+from tests.support.models.api_step import Service, Value
 
 HOSTS = 1
 

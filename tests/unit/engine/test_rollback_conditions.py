@@ -19,7 +19,7 @@ from runbook.hosts.facts.files import FileText, text_of
 from runbook.steps import Command, File
 from tests.support.hosts.local import MINE
 from tests.support.hosts.loopback import Fleet
-from tests.unit.engine.test_rollback import Killed, at, kill
+from tests.support.hosts.shops import Killed, at, kill
 
 HOSTS = 2
 HEALTHY = "rolled back: shop runs again, and is healthy"

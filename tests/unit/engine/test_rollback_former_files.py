@@ -6,47 +6,14 @@ import pytest
 
 from runbook.engine.change import Change
 from runbook.engine.undo.former_files import FormerFile, KeptFile, WriteTrace, keeping, read_trace, signature
-from runbook.hosts.facts import Found, HostFacts, Missing
-from runbook.hosts.facts.files import FileDigest
 from runbook.hosts.facts.paths import HostFile
 from runbook.hosts.ssh.state_directory import state_path
+from tests.support.models.undo import PATH, Disk, signed
 
-PATH = "/etc/shop.conf"
 OLDER, KEPT, NEWER, NEWEST = (KeptFile(PATH, f"/kept/{number}") for number in range(4))
 RESTORE = Change("put the former file back")
 NEVER_RAN = Change("the daemon never ran with the former file, so it stays", kept=True, is_evaluated=False)
 MEBIBYTE = 1024 * 1024
-
-
-def signed(text: str | None, mode: int = 0o644) -> str:
-    return "absent" if text is None else f"{text.encode().hex()} {mode:o} 0:0"
-
-
-class Disk(HostFacts):
-    """A host with files in memory. The digest of a file is its content in hex. A text of None is no file."""
-
-    def __init__(self) -> None:
-        super().__init__(lambda batches: {})
-        self.files: dict[str, HostFile] = {}
-
-    def __getitem__(self, fact):
-        file = self.files.get(fact.path)
-        if file is None:
-            return Missing()
-        return Found((file.content or b"").hex() if isinstance(fact, FileDigest) else file)
-
-    def put(self, path: str, text: str | None, **status) -> Disk:
-        self.files.pop(path, None)
-        if text is not None:
-            self.files[path] = HostFile(path, content=text.encode(), **status)
-        return self
-
-    def change(self, file: KeptFile, before, after, *, at=20.0, former_at=5.0, mode=0o644) -> Disk:
-        """Leave what the script of `keeping` leaves."""
-        self.put(f"{file.directory}/before", f"{signed(before, mode)}\n")
-        self.put(f"{file.directory}/copy", before, modified=former_at, mode=mode)
-        self.put(f"{file.directory}/after", f"{signed(after, mode)}\n", modified=at)
-        return self.put(file.path, after, modified=at, mode=mode)
 
 
 def plan(disk: Disk, file: KeptFile = KEPT, pending=(), **options) -> Change | None:

@@ -17,7 +17,7 @@ from runbook.engine.undo.life_cycle import HostUndo
 from runbook.errors import CheckFailed, HostUnreachable, RecordError, StepFailed
 from runbook.hosts.facts.fact import FactUnknown
 from runbook.hosts.ssh import silence
-from tests.unit.engine.test_rollback_steps import (
+from tests.support.models.rollbacks import (
     BEFORE,
     CONF,
     FAILED,

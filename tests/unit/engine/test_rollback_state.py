@@ -17,8 +17,7 @@ from runbook.engine.undo.life_cycle import (
     why_irreversible,
 )
 from runbook.engine.undo.reconciling import Observation, read_loaded, read_observation, reconcile
-from tests.unit.engine.test_rollback_former_files import PATH, Disk, signed
-from tests.unit.engine.test_rollback_undo_log import Daemon, write
+from tests.support.models.undo import PATH, Daemon, Disk, signed, write
 
 OTHER = "/etc/till.conf"
 OLD, NEW, STOPPED = (

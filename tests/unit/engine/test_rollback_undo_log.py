@@ -8,55 +8,18 @@ from types import SimpleNamespace
 import pytest
 
 from runbook.engine.change import Change, ChangeUndo
-from runbook.engine.restartable import DaemonReading, Restartable
+from runbook.engine.restartable import DaemonReading
 from runbook.engine.undo import host_note, undo_log
-from runbook.engine.undo.former_files import KeptFile
-from runbook.engine.undo.life_cycle import FormerSetting, HostUndo, OpenRestart, UnprovedWrite
+from runbook.engine.undo.life_cycle import FormerSetting, HostUndo, OpenRestart
 from runbook.engine.undo.undo_log import UndoLog, without_tried
 from runbook.errors import HostUnreachable, StepFailed
 from runbook.hosts.ssh.shell import Frame
-from tests.unit.engine.test_rollback_former_files import PATH, Disk
+from tests.support.models.undo import HOST, OTHER, PATH, RUNNING, Daemon, Disk, notes, write
 
-HOST, OTHER = "node1", "/etc/till.conf"
-RUNNING = DaemonReading("old", (PATH,), started=10)
 FAILED = OpenRestart("shop", RUNNING, failed="new", record="mine")
 OPEN = HostUndo(restarts=(FAILED,))
 SIZE, PORT = FormerSetting("hunter2", ("2",), "mine"), FormerSetting(80, (81,), "mine")
 LATER_FORMAT = '{"format": 99}'
-
-
-@dataclass(frozen=True)
-class Daemon(Restartable):
-    """Shows `reading`, and `drift` in each file. Its script tells whether the restart can be rolled back."""
-
-    name: str = "shop"
-    reading: DaemonReading = RUNNING
-    drift: dict[str, bool] = field(default_factory=dict)
-
-    needed_facts = ()
-
-    @property
-    def label(self):
-        return self.name
-
-    @property
-    def activates(self):
-        return frozenset(self.reading.settings)
-
-    def read_daemon(self, host):
-        return self.reading
-
-    def drift_in(self, host, path):
-        return self.drift
-
-    def plan_on(self, host, pending):
-        return None
-
-    def plan_rollback(self, host, former):
-        return Change("restart")
-
-    def script(self, change):
-        return "revocable" if change.undo.is_revocable else "final"
 
 
 @dataclass
@@ -72,10 +35,6 @@ class Session:
         if isinstance(self.outcome, Exception):
             raise self.outcome
         return SimpleNamespace(frames={host_note.KEY: self.outcome})
-
-
-def write(record: str, path: str = PATH, **options) -> UnprovedWrite:
-    return UnprovedWrite((KeptFile(path, f"/kept/{record}{path}"),), record=record, **options)
 
 
 def rewriting(*paths: str) -> SimpleNamespace:
@@ -98,10 +57,6 @@ def begin(log, *steps, readers=(), disk=None, **options) -> list[str]:
     disk = disk or Disk()
     wave = [(step, Change("change", undo=ChangeUndo(**options)), disk) for step in steps]
     return log.begin_changes(HOST, "mine", wave, True, [(daemon, disk) for daemon in readers])
-
-
-def notes(emitted) -> list[str]:
-    return [event["text"] for event in emitted if event["event"] == "note"]
 
 
 def test_the_journal_has_each_new_state_once_and_no_former_setting(emitted):

@@ -11,8 +11,7 @@ from runbook.engine.restarting import untried
 from runbook.engine.undo.life_cycle import HostUndo, OpenRestart
 from runbook.engine.undo.undo_log import UndoLog
 from runbook.errors import HostUnreachable, RecordError
-from tests.unit.engine.test_rollback_former_files import PATH, Disk
-from tests.unit.engine.test_rollback_undo_log import HOST, OTHER, RUNNING, Daemon, notes, write
+from tests.support.models.undo import HOST, OTHER, PATH, RUNNING, Daemon, Disk, notes, write
 
 MINE, THEIRS = write("mine"), write("theirs")
 WAITING = OpenRestart("shop", RUNNING, has_begun=False, record="mine")

@@ -12,7 +12,7 @@ from runbook.hosts.ssh.session import SshSession
 from runbook.hosts.ssh.streams import CHUNK, read_stream, serving, write_stream
 from tests.support.hosts.loopback import Fleet
 from tests.support.hosts.ssh_server import SshServer
-from tests.unit.engine.test_sudo import DOUBLE, PASSWORD
+from tests.support.hosts.sudo import DOUBLE, PASSWORD
 
 DATA = random.Random(1).randbytes(3 * CHUNK + 17)
 PLACE = "cat > part && input_complete && mv part file && echo placed"

@@ -18,7 +18,7 @@ from runbook.hosts.facts.fact import Probe
 from runbook.run.approvals.plan_limit import limit_of
 from runbook.steps import Command
 from tests.support.hosts.loopback import Fleet
-from tests.unit.engine.test_waves import WELL, Person, Restart, restarted, tasks
+from tests.support.hosts.waves import WELL, Person, Restart, restarted, tasks
 
 HOSTS = 2
 

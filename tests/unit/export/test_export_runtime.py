@@ -12,8 +12,8 @@ from rehearsal.archive import Entry, pack
 from runbook.export import run, shell_secrets
 from runbook.export.ledger import Ledger
 from runbook.export.model import SANDBOX, SecretKey
+from tests.support.running.conversions import TARGETS, convert, expanded, objects, services
 from tests.support.samples.export import PASSWORD, Json, docker
-from tests.unit.export.test_export_fields import TARGETS, convert, expanded, objects, services
 
 REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 URI = "http://files.test/a.tgz"

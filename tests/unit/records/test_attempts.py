@@ -20,20 +20,8 @@ from runbook.records.statement import PROVENANCE
 from runbook.records.verification import verify
 from runbook.run.kernels import stopping
 from runbook.site import Site
-from tests.support.samples.records import SITE, Event, begin, chapter, section, small, step, write
-
-INPUTS: dict[str, object] = {"site_file": "site.yml", "options": {"chapters": None}, "sources": {"site.yml": "0"}}
-NOTEBOOK = "01_zookeeper.ipynb"
-
-
-def run(directory: Path, second: str, *, outcome: str = "") -> None:
-    """A run of chapter 1 in which section 1.1 changes something unless it did, and 1.2 ends as `second`."""
-    first: list[Event] = []
-    if not any(entry["event"] == "step" for entry in journal.read(directory / journal.NAME)):
-        first = section("1.1", "Write", "changed", step("node1", "file /etc/conf", "changed", "content"))
-    last = section("1.2", "Start", second, step("node2", "service", second, "exit status 1" * (second == "failed")))
-    write(directory, *chapter("1", "ZooKeeper", Mode.APPLY, outcome or second, *first, *last))
-    files.replace(directory / NOTEBOOK, b'{"cells": [], "metadata": {}, "nbformat": 4, "nbformat_minor": 5}')
+from tests.support.samples.attempts import INPUTS, NOTEBOOK, again, run
+from tests.support.samples.records import SITE, begin, chapter, section, small, step, write
 
 
 def failed(outputs: Path) -> Path:
@@ -42,14 +30,6 @@ def failed(outputs: Path) -> Path:
     run(directory, "failed")
     closing.close(directory)
     return directory
-
-
-def again(directory: Path, second: str = "ok", outcome: str = "changed") -> None:
-    """Continue a record, and close it."""
-    closing.reopen(directory, INPUTS)
-    attempts.move(directory, NOTEBOOK, len(record.history_of(directory).attempts) - 1)
-    run(directory, second, outcome=outcome)
-    closing.close(directory)
 
 
 def content(directory: Path) -> dict[str, object]:

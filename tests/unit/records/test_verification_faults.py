@@ -17,9 +17,9 @@ from runbook.records.statement import PROVENANCE, VERIFICATION
 from runbook.records.verification import UNFINISHED, Verification, envelope_digests, neighbours, verify
 from runbook.signing.envelope import Envelope
 from runbook.site import settings
+from tests.support.samples.attempts import NOTEBOOK, again, run
 from tests.support.samples.records import begin, chapter, write
 from tests.support.samples.signers import make_key
-from tests.unit.records.test_attempts import NOTEBOOK, again, run
 
 FIRST, RESUMED, CHECKED = (f"{year}0101T000000Z-practice-000000" for year in (2000, 2010, 2020))
 EARLIER = f"{RESUMED}/attempts/1"

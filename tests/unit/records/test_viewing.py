@@ -19,8 +19,8 @@ from runbook.fleet import transfer
 from runbook.records import attempts, closing, crate, files, notebook_files, viewing
 from runbook.records.record import RECORD
 from runbook.records.verification import verify
+from tests.support.samples.attempts import INPUTS, NOTEBOOK, run
 from tests.support.samples.records import begin, small
-from tests.unit.records.test_attempts import INPUTS, NOTEBOOK, run
 
 PAYLOADS = Path(__file__).parents[2] / "payloads" / "jupyterlab"
 CHECKPOINT = ".ipynb_checkpoints/01_zookeeper-checkpoint.ipynb"

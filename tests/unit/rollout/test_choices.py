@@ -10,8 +10,8 @@ from click.testing import CliRunner
 from runbook.cli import main
 from runbook.records import record
 from runbook.run.resuming import attempts as resuming
+from tests.support.running.gated_rollouts import Cluster
 from tests.support.running.notebook_runs import SITE, kernel_environment
-from tests.unit.rollout.test_approving import Cluster
 
 CHOOSE = """\
 from pathlib import Path

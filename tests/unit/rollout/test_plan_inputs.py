@@ -24,20 +24,10 @@ from runbook.run.notebooks import Notebook, further_sources
 from runbook.run.resuming import attempts as resuming
 from runbook.run.supervision import Terms
 from runbook.site import Site
+from tests.support.running.gated_rollouts import Cluster
 from tests.support.running.notebook_runs import SITE, kernel_environment
 from tests.support.samples import records as samples
-from tests.unit.rollout.test_approving import Cluster
-
-HOSTS = """\
-hosts: [{name: node1, address: 127.0.0.1, roles: [zookeeper, mesos_master, mesos_slave, marathon, docker]}]
-zookeeper: {allow_even: true}
-mesos: {master: {allow_even: true}}
-"""
-
-
-def site_in(directory: Path, more: str = "", name: str = "one") -> Site:
-    (directory / f"{name}.yml").write_text(f"name: {name}\n{HOSTS}{more}")
-    return Site.load(directory / f"{name}.yml")
+from tests.support.samples.one_host_site import HOSTS, site_in
 
 
 def write(path: Path, text: str = "") -> None:

@@ -20,7 +20,7 @@ from tests.support.hosts.local import PRESENT, LocalHost
 from tests.support.models.daemons import install_marathon, start
 from tests.support.models.docker import add_container, running_docker
 from tests.support.models.host import ModelHost
-from tests.unit.rollout.test_plan_inputs import site_in
+from tests.support.samples.one_host_site import site_in
 
 PENDING = frozenset({"/etc/limits"})
 

@@ -10,7 +10,7 @@ import yaml
 
 from runbook.errors import StepFailed
 from tests.support.hosts.local import ME, MY_GROUP, LocalHost
-from tests.unit.steps.test_steps_golden import GOLDEN, step_of
+from tests.support.samples.golden_steps import GOLDEN, step_of
 
 PROBES: Mapping[str, dict[str, Any]] = yaml.safe_load((GOLDEN / "probes.yml").read_text())
 

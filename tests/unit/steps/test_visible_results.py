@@ -14,8 +14,8 @@ from runbook.steps.json_file import JsonMembers
 from runbook.views.change_table import SHORT
 from tests.support.models.host import ModelHost
 from tests.support.paths import CHECKOUT
+from tests.support.samples.golden_steps import CASES, CHANGES, plan_of, step_of
 from tests.support.visible import visible_text
-from tests.unit.steps.test_steps_golden import CASES, CHANGES, plan_of, step_of
 
 
 def list_changes():

@@ -21,10 +21,10 @@ from runbook.services.mysql.steps import mysql_app
 from runbook.site import Site
 from runbook.store import Recipients, Store
 from tests.support import guide
-from tests.unit.operations.adopt import test_adopt_any_cluster
-from tests.unit.operations.adopt.test_adopt_any_cluster import IPS, Cluster
+from tests.support.models import adopted_cluster
+from tests.support.models.adopted_cluster import IPS, Cluster
 
-cluster = test_adopt_any_cluster.cluster
+cluster = adopted_cluster.cluster
 SECRETS = Path("mine.secrets")
 ALL = "--copy-secrets --backups store --notify /bin/true"
 

@@ -8,16 +8,14 @@ from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, ClassVar
+from typing import Any
 
-import pandas as pd
 import pytest
 from click.testing import CliRunner, Result
 
 from runbook import events
 from runbook.cli import main
 from runbook.cluster.causes.thresholds import Thresholds
-from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.engine.gates.request import GateRequest
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
@@ -50,64 +48,21 @@ from runbook.run.approvals.reviewed_plan import ReviewedPlan
 from runbook.run.rollout.request import RolloutRequest
 from runbook.run.supervision import Supervisor, Terms
 from runbook.site import Site, settings
-from runbook.store import Backup, BackupWriter, Identities, Recipients, Store
+from runbook.store import Backup, Identities, Recipients, Store
 from runbook.store.attempts import RestoreAttempt, unfinished_restores
 from runbook.store.blobs import writing
 from runbook.store.ledger import LossLedger
 from runbook.store.proofs import list_provable, proofs_of, refuted
 from runbook.store.readers import is_in_use
 from tests.support.doubles.marathon import parameters
+from tests.support.models.parts import FORMAT_1, Apps, InMemory
 from tests.support.samples.backups import way_back
 
-FORMAT_1 = Path(__file__).parents[3] / "payloads" / "backups" / "format-1"
 NOTEBOOKS = Path(__file__).parents[4] / "notebooks"
-
-
-class InMemory(RestorablePart):
-    """A part whose content is `cluster[name]`. `hooks` are called by the name of the part and of the method."""
-
-    cluster: ClassVar[dict[str, str]] = {}
-    hooks: ClassVar[dict[str, Callable[[], Any]]] = {}
-
-    def _hook(self, method: str) -> Any:
-        return self.hooks.get(f"{self.name}.{method}", lambda: None)()
-
-    def preview(self) -> str:
-        return "a text"
-
-    def save(self, writer: BackupWriter) -> dict[str, Any]:
-        writer.add_json(f"{self.name}/text", self.cluster[self.name])
-        holds = [] if self.cluster[self.name] == "half" else [self.item]
-        return {"text": "a text", "holds": holds, **(self._hook("save") or {})}
-
-    def plan(self, backup: Backup) -> RestorePlan:
-        current = self.cluster[self.name]
-        if current == backup.json(f"{self.name}/text"):
-            return RestorePlan()
-        request = GateRequest("change-app", f"replace {self.name}", pd.DataFrame({"lost": [current]}))
-        difference = Difference("memory", self.name, "replace", current, bool(current), **(self._hook("plan") or {}))
-        return RestorePlan((difference,), (request,))
-
-    def half_restored(self, backup: Backup) -> list[str]:
-        return self._hook("half") or []
-
-    def preconditions(self, backup: Backup, plan: RestorePlan) -> list[Precondition]:
-        return [Precondition("it is ready", lambda: CheckOutcome(not self._hook("busy"), "asked"), 0)]
-
-    def restore(self, backup: Backup, plan: RestorePlan) -> dict[str, str] | None:
-        self.cluster[self.name] = backup.json(f"{self.name}/text")
-        return self._hook("restore")
-
-    def prove(self, backup: Backup) -> CheckOutcome:
-        return CheckOutcome(not self._hook("differs"), "compared")
 
 
 class Database(InMemory):
     name, item = "database", "table shop.orders"
-
-
-class Apps(InMemory):
-    name, item = "apps", "app /web"
 
 
 class Znodes(InMemory):

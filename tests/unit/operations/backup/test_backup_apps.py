@@ -11,20 +11,18 @@ import pytest
 
 from runbook.engine.hosts import Hosts
 from runbook.errors import AppInvalid, BackupError, CheckFailed, EndpointUnreachable, NoLeader
-from runbook.operations.backup.addresses import save_addresses
 from runbook.operations.backup.apps.part import AppDefinitions
 from runbook.operations.backup.mesos import MesosSettings
-from runbook.operations.backup.part import Part
 from runbook.operations.backup.selection import BackupSelection
 from runbook.services.marathon.apps.deployments import DeployedApp
 from runbook.services.marathon.client import Marathon
 from runbook.services.registry.client import Registry
 from runbook.site import Site
-from runbook.store import Backup, Recipients, Store
+from runbook.store import Backup, Store
 from tests.support.doubles.http_server import Loopback, Piece, Request, answer
 from tests.support.doubles.marathon import FakeMarathon, parameters
+from tests.support.models.parts import FORMAT_1, saved
 from tests.support.samples.marathon_answers import fail_task, task
-from tests.unit.operations.backup.test_backup import FORMAT_1
 
 Json = dict[str, Any]
 DATA = {
@@ -39,13 +37,6 @@ def hosts(text: str, second: str = "127.0.0.2", more: str = "") -> Hosts:
     """Return a site with a further host, which has the registry and is never contacted."""
     node2 = f"}}, {{name: node2, address: {second}, roles: [mesos_slave, docker, registry]}}]\n"
     return Hosts.of(Site.parse(text.replace("}]\n", node2, 1) + more, Path("test.yml")))
-
-
-def saved(part: Part, directory: Path) -> Backup:
-    with Store.create(directory / "backups").writer("test", Recipients()) as writer:
-        save_addresses(writer, part.site)
-        writer.parts[part.name] = part.save(writer)
-        return writer.finish()
 
 
 class Apps:

@@ -47,11 +47,10 @@ from runbook.store import Backup, Recipients, Store
 from tests.support.doubles.marathon import parameters
 from tests.support.hosts.loopback import Fleet
 from tests.support.models.host import ModelHost, on_models
+from tests.support.models.parts import FORMAT_1, Apps, saved
 from tests.support.needs import Need, needs_program
 from tests.support.programs import zookeeper as zookeeper_daemon
 from tests.support.running.backup_parts import restored
-from tests.unit.operations.backup.test_backup import FORMAT_1, Apps
-from tests.unit.operations.backup.test_backup_apps import saved
 
 FRAMEWORK, OTHER = f"{uuid.UUID(int=1)}-0000", f"{uuid.UUID(int=2)}-0001"
 LISTED, LATER = f"web.{uuid.UUID(int=3)}", f"web.{uuid.UUID(int=4)}"

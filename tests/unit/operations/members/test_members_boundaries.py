@@ -21,10 +21,10 @@ from runbook.services.zookeeper.daemon import ZooKeeperDaemon
 from runbook.services.zookeeper.ensemble import Ensemble
 from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import Site
+from tests.support.models.ensembles import OBSERVER, led
 from tests.support.models.host import on_models
+from tests.support.models.masters import REFUSED, SILENT, masters
 from tests.support.models.mesos import MesosHost
-from tests.unit.services.mesos.test_mesos_guards import REFUSED, SILENT, masters
-from tests.unit.services.zookeeper.test_zookeeper_quorum import OBSERVER, led
 
 
 def site(members: str, mesos: str = "", marathons: str = "", observers: str = "", **myids: int) -> Site:

@@ -20,10 +20,10 @@ from runbook.services.registry.steps import docker_service
 from runbook.services.registry.trust import Trust
 from tests.support.hosts.local import PRESENT
 from tests.support.models.docker import HUNG, add_container, running_docker, silenced, stopped_docker
+from tests.support.models.docker_engine import PACKAGE, SERVICE, FakeHosts, engine, planned
 from tests.support.models.host import ModelHost
 from tests.support.recorded.docker import answer
 from tests.support.samples.registry_site import ADDRESS, site
-from tests.unit.services.docker.test_docker_steps import PACKAGE, SERVICE, FakeHosts, engine, planned
 
 SANDBOX = {"Source": "/tmp/mesos/slaves/S0/frameworks/F/executors/db.1/runs/1", "Destination": "/mnt/mesos/sandbox"}
 DATA = {"Source": "/opt/mysql", "Destination": "/var/lib/mysql", "RW": True}

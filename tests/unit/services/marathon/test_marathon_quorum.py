@@ -9,8 +9,8 @@ from runbook.engine.hosts import Hosts
 from runbook.services.marathon import guards
 from runbook.services.marathon.client import InstanceView
 from runbook.services.marathon.instances.checks import Instances
+from tests.support.models.marathon_instances import down, instances, members, view
 from tests.support.samples.mesos_site import site
-from tests.unit.services.marathon.test_marathon_checks import down, instances, members, view
 
 
 def silent(name: str) -> InstanceView:

@@ -16,9 +16,9 @@ from runbook.services.mesos.master.checks import catching_up
 from runbook.services.mesos.master.guards import MasterGuard, before_stop_of_master, require_quorum_of_read_only
 from runbook.services.mesos.questions import master_ensemble
 from tests.support.models.host import on_models
+from tests.support.models.masters import REFUSED, SILENT, address, masters
 from tests.support.models.mesos import MesosHost
 from tests.support.samples.mesos_site import site
-from tests.unit.services.mesos.test_mesos_guards import REFUSED, SILENT, address, masters
 
 RECOVERED = "registrar/log/recovered"
 SIZES = [(count, quorum, up) for count, quorum in ((3, 2), (5, 3), (7, 4)) for up in range(2, count + 1)]

@@ -3,7 +3,6 @@
 import copy
 from collections.abc import Sequence
 from dataclasses import replace
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +13,7 @@ from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode
 from runbook.engine.step import FactStep
-from runbook.errors import EndpointTimeout, EndpointUnreachable, HostUnreachable, RunbookError, StepFailed
+from runbook.errors import EndpointUnreachable, HostUnreachable, StepFailed
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import Unknown
 from runbook.hosts.facts.logs import MatchingLines
@@ -22,7 +21,6 @@ from runbook.hosts.presence import Presence
 from runbook.operations.drain import quorums
 from runbook.services.mesos import configuration, steps
 from runbook.services.mesos.configuration import in_place
-from runbook.services.mesos.election import Election, MasterRecord, MasterView
 from runbook.services.mesos.ensemble import MasterEnsemble
 from runbook.services.mesos.master import guards as master_guards
 from runbook.services.mesos.master import steps as master_steps
@@ -43,6 +41,7 @@ from tests.support.hosts.local import MINE
 from tests.support.hosts.loopback import Fleet
 from tests.support.logged_ids import logged_ids
 from tests.support.models.host import on_models
+from tests.support.models.masters import REFUSED, SILENT, address, failure, masters
 from tests.support.models.mesos import MesosHost
 from tests.support.recorded.mesos import payload, text
 from tests.support.samples.mesos_site import site
@@ -51,36 +50,7 @@ SITE = site()
 START, RESTART, STOP = (Change("", actions=(action,)) for action in ("start", "restart", "stop"))
 
 
-def failure(kind: type[RunbookError], cause: OSError) -> RunbookError:
-    error = kind(str(cause))
-    error.__cause__ = cause
-    return error
-
-
-REFUSED = failure(EndpointUnreachable, ConnectionRefusedError("refused"))
-SILENT = failure(EndpointTimeout, TimeoutError("timed out"))
 NO_ROUTE = failure(EndpointUnreachable, OSError("no route"))
-
-
-def address(number: int) -> str:
-    return f"10.0.0.{number}:5050"
-
-
-def masters(*states: int | RunbookError, quorum: int = 2, replicas: Sequence[int] | None = None) -> MasterEnsemble:
-    """node1, node2, …, each with the quorum with which it runs or with its error. The first replica is elected."""
-    if replicas is None:
-        replicas = [number for number, state in enumerate(states, start=1) if isinstance(state, int)]
-    views: dict[str, MasterView | RunbookError] = {}
-    for number, state in enumerate(states, start=1):
-        if isinstance(state, int):
-            elected = datetime.now(UTC) if number == replicas[0] else None
-            view = MasterView(address(number), "0.28.0", address(replicas[0]), elected, state, bool(elected), None)
-        views[f"node{number}"] = view if isinstance(state, int) else state
-    records = tuple(
-        MasterRecord(position, address(number), address(number)) for position, number in enumerate(replicas)
-    )
-    addresses = {name: address(number) for number, name in enumerate(views, start=1)}
-    return MasterEnsemble(views, Election(records, tuple(map(address, replicas))), addresses, quorum)
 
 
 def evaluated(step: FactStep, change: Change, host: str = "node1") -> list[CheckOutcome]:

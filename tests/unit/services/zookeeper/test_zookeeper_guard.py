@@ -24,10 +24,10 @@ from runbook.hosts.presence import Presence
 from runbook.hosts.ssh.state_directory import state_path
 from runbook.services.zookeeper import questions
 from runbook.services.zookeeper.chapter import ZooKeeper
-from runbook.services.zookeeper.client import ServerStats, four_letter_word
+from runbook.services.zookeeper.client import four_letter_word
 from runbook.services.zookeeper.config import PROCESS, ZooCfg, myid_path, pid_file, server_lines, zoo_cfg_path
 from runbook.services.zookeeper.data_first import keeps_data
-from runbook.services.zookeeper.ensemble import Ensemble, EnsembleMember, MemberData
+from runbook.services.zookeeper.ensemble import EnsembleMember, MemberData
 from runbook.services.zookeeper.guard import MemberGuard
 from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.services.zookeeper.running import RunningMember, refuse_split
@@ -35,26 +35,12 @@ from runbook.services.zookeeper.steps import identity, service, settings
 from runbook.site import Site
 from tests.support.hosts.local import ME, LocalHost, write_program
 from tests.support.hosts.loopback import Fleet
+from tests.support.models.ensembles import FOLLOWER, REFUSING, SILENT, WAITING, ensemble, serving
 from tests.support.models.host import on_models
 from tests.support.needs import needs_root
 from tests.support.recorded.zookeeper import HADOOP, PID_FILE, ZOO_CFG, running_member, site, site_in
 
 HOSTS = 3
-
-
-def serving(mode: str, synced: int | None = None, znodes: int = 5, listed: int = 0) -> EnsembleMember:
-    stats = ServerStats("3.4.6", mode, 1 << 32, 1, znodes, (0, 0, 0))
-    return EnsembleMember("", stats, followers=synced, synced=synced, listed=listed)
-
-
-FOLLOWER = serving("follower")
-WAITING = EnsembleMember("", problem="it is not part of a quorum")
-REFUSING = EnsembleMember("", runs=False, problem="it does not listen")
-SILENT = EnsembleMember("", runs=False, silent=True, problem="it did not answer")
-
-
-def ensemble(*members: EnsembleMember) -> Ensemble:
-    return Ensemble(tuple(replace(member, host=f"node{n}", myid=n) for n, member in enumerate(members, start=1)))
 
 
 # three answers

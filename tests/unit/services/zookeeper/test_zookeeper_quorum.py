@@ -16,22 +16,25 @@ from runbook.services.zookeeper.ensemble import Ensemble, EnsembleMember, Member
 from runbook.services.zookeeper.lost_data import DataFileNames
 from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, refuse_split
+from tests.support.models.ensembles import (
+    FOLLOWER,
+    OBSERVER,
+    REFUSING,
+    SILENT,
+    STOPPED,
+    WAITING,
+    ensemble,
+    led,
+    serving,
+)
 from tests.support.recorded.zookeeper import HADOOP, site
-from tests.unit.services.zookeeper.test_zookeeper_guard import FOLLOWER, REFUSING, SILENT, WAITING, ensemble, serving
 
 MAJORITY = {2: 2, 3: 2, 4: 3, 5: 3, 6: 4, 7: 4}
 SIZES = [(voters, up) for voters in MAJORITY for up in range(2, voters + 1)]
-STOPPED = replace(REFUSING, has_process=False)
 HANGING = replace(SILENT, has_process=True)
-OBSERVER = replace(serving("observer"), votes=False)
 STANDALONE = serving("standalone")
 GROUPS = ZooCfg("group.1=1:2:3\nweight.1=3\n")
 """node1 outweighs the other two."""
-
-
-def led(voters: int, up: int, *more: EnsembleMember) -> Ensemble:
-    """node1 leads, the next ones follow until `up` members serve, and the other voters are stopped."""
-    return ensemble(serving("leader", up - 1), *[FOLLOWER] * (up - 1), *[STOPPED] * (voters - up), *more)
 
 
 @pytest.mark.parametrize(("voters", "up"), SIZES)
