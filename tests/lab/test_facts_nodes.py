@@ -1,6 +1,7 @@
 """An unknown fact causes no change and no good verdict, and the secrets in facts reach no record or output.
 
-`tests/unit/facts/test_fact_faults.py` shows that a command which fails, hangs or prints nothing makes its fact unknown.
+`tests/unit/hosts/facts/test_faults.py` shows that a command which fails, hangs or prints nothing makes its fact
+unknown.
 """
 
 import subprocess

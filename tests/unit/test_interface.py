@@ -22,7 +22,7 @@ from tests.support.hosts.loopback import Fleet
 from tests.support.running.own_directory import DOCS, blocks, write_site
 
 EXAMPLES = blocks(DOCS / "how-to/add-a-step.md", "python")[3:]
-"""The examples of the public interface. tests/unit/test_own.py runs the step and the chapter before them."""
+"""The examples of the public interface. tests/unit/own/test_own.py runs the step and the chapter before them."""
 NOTEBOOK = blocks(DOCS / "how-to/add-a-step.md", "python")[0]
 """tests/lab/test_own_procedure.py runs it."""
 

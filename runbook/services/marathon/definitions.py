@@ -15,7 +15,7 @@ them:
 
 Marathon silently ignores unknown fields: those at the wrong level (`container.forcePullImage` in its own
 examples/Docker.json) and those of a later version (`gpus`, `secrets`). `dropped_fields` returns them. Its table,
-`fields.json`, is made from the recorded schemas of AppDefinition and App (test_marathon_apps.py).
+`fields.json`, is made from the recorded schemas of AppDefinition and App (test_definitions.py).
 
 Sources: Marathon's REST API documentation of 1.0 and of 1.5 (AppDefinition.json, app.raml), its 'Migrating Apps to the
 1.5 Networking API', and `AppDefinition.scala` and `AppNormalization.scala` for the defaults.

@@ -1,4 +1,4 @@
-"""A double of Dask's client, for tests of what the command decides. `test_fleet_commands.py` uses the real one."""
+"""A double of Dask's client, for tests of what the command decides. `fleet/test_commands.py` uses the real one."""
 
 from concurrent.futures import Future
 from types import SimpleNamespace

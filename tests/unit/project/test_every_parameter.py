@@ -375,7 +375,7 @@ CASES: dict[str, Case] = {
     **of_steps("syslog", config="/etc/rsyslog.d/other.conf", log_dir="/var/log/other", programs=["marathon"]),
     **of_steps("marathon", artifact="other", package="other", version="1.1.7-1", http_port=8081, **OWN),
     **of_steps("marathon", zk_path="/other", libprocess_port=9190, zk_digest=FIRST),
-    "marathon.watch_seconds": Case(5, of_site(lambda site: site.marathon.watch_seconds)),  # test_app_operation.py
+    "marathon.watch_seconds": Case(5, of_site(lambda site: site.marathon.watch_seconds)),  # operations/app/test_app.py
     "marathon.disposable_volumes": Case(
         ["/web:/cache"], of_site(lambda site: site.marathon.disposable_volumes)
     ),  # test_task_data.py
@@ -448,9 +448,9 @@ CASES: dict[str, Case] = {
     "backups.exclude": Case(["software"], backup, BACKUPS),
     **{
         f"backups.before_copy./web.{name}": Case("/bin/other", of_site(lambda site: site.backups.before_copy), DUMPED)
-        for name in ("command", "dump", "database")  # test_backup_fates.py
+        for name in ("command", "dump", "database")  # backup/data/test_fates.py
     },
-    "backups.pause": Case({"/web": 5}, of_site(lambda site: site.backups.pause)),  # test_backup_fates.py
+    "backups.pause": Case({"/web": 5}, of_site(lambda site: site.backups.pause)),  # backup/data/test_fates.py
     "backups.volatile": Case(["shop.j*"], of_site(volatile)),
     "backups.lock_tables": Case(True, backup, BACKUPS),
     **{
