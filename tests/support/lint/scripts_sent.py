@@ -724,11 +724,14 @@ def strings_of_sh() -> tuple[tuple[str, int, str], ...]:
     return tuple(_strings_of_sh())
 
 
+_WithValues = ast.JoinedStr | ast.TemplateStr
+
+
 def _strings(node: ast.AST) -> Iterator[Any]:
     """Yield the strings below a node, except docstrings, and those with values as a whole."""
     for child in ast.iter_child_nodes(node):
-        if isinstance(child, ast.JoinedStr):
-            yield from (part for part in ast.walk(child) if isinstance(part, ast.JoinedStr))
+        if isinstance(child, _WithValues):
+            yield from (part for part in ast.walk(child) if isinstance(part, _WithValues))
         elif isinstance(child, ast.Constant):
             if isinstance(child.value, str):
                 yield child
@@ -741,7 +744,7 @@ def _strings_of_sh() -> Iterator[tuple[str, int, str]]:
         if module.partition(".")[0] in ("views", "rollout"):
             continue
         for node in _strings(tree):
-            if isinstance(node, ast.JoinedStr):
+            if isinstance(node, _WithValues):
                 parts = [p.value if isinstance(p, ast.Constant) else "\0" for p in node.values]
                 text = "".join(map(str, parts))
             else:

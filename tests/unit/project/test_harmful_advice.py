@@ -64,7 +64,7 @@ def texts_of(node: ast.AST) -> Iterator[tuple[int, str]]:
             yield node.lineno, "; ".join(parts)
         case ast.Constant(str(text)):
             yield node.lineno, text
-        case ast.JoinedStr(parts):
+        case ast.JoinedStr(parts) | ast.TemplateStr(parts):
             yield node.lineno, "".join(map(part_of, parts))
         case _:
             for child in ast.iter_child_nodes(node):
@@ -72,7 +72,7 @@ def texts_of(node: ast.AST) -> Iterator[tuple[int, str]]:
 
 
 def part_of(node: ast.expr) -> str:
-    if isinstance(node, ast.FormattedValue):
+    if isinstance(node, ast.FormattedValue | ast.Interpolation):
         name = ast.unparse(node.value)
         return getattr(precautions, name, f"{{{name}}}")
     return str(ast.literal_eval(node))

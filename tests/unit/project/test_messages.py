@@ -23,7 +23,7 @@ def texts(source: str) -> Iterator[str]:
                 r"\.(command|group)\(", " ".join(map(ast.unparse, node.decorator_list))
             ):
                 yield ast.get_docstring(node) or ""
-            case ast.JoinedStr():
+            case ast.JoinedStr() | ast.TemplateStr():
                 yield "".join(part.value if isinstance(part, ast.Constant) else "X" for part in node.values)
             case ast.Constant(value=str()) if node not in docstrings:
                 yield node.value
