@@ -1,10 +1,11 @@
 """Parts of the few scripts that are no facts: the test for a host's own process, and the offset of its clock."""
 
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.hosts import Output
 from runbook.hosts.facts.lines import facts
 
 # The brackets keep grep from finding its own command line.
-HOST_PROCESSES = r"""
+HOST_PROCESSES = Sh(r"""
 # shellcheck disable=SC3013 # bash and dash have -ef
 in_container() {
   [ "/proc/$1/ns/pid" -ef /proc/self/ns/pid ] && [ "/proc/$1/root" -ef / ] && return 1
@@ -16,7 +17,7 @@ host_processes() {
     in_container "${_file#/proc/}" || echo "${_file#/proc/}"
   done
 }
-"""
+""")
 """Defines the sh functions that tell the daemons of a host from those in its containers, which /proc shows as well.
 
 `in_container PID` succeeds if a process has another PID namespace or, as with `docker run --pid host`, another root
@@ -26,10 +27,10 @@ character must be literal.
 """
 
 
-def timed(script: str) -> str:
+def timed(script: str) -> Sh:
     """Return `script`, extended to print the host's clock before and after it. `ahead` evaluates the output."""
-    clock = 'echo "{}=$(date +%s.%N)"\n'
-    return clock.format("first") + script.rstrip("\n") + "\n" + clock.format("last")
+    body = Sh(script.rstrip("\n"))
+    return sh(t'echo "first=$(date +%s.%N)"\n{body}\necho "last=$(date +%s.%N)"\n')
 
 
 def ahead(output: Output) -> tuple[float, float]:

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.change import Change
 from runbook.engine.step import ANYTHING, FactStep
 from runbook.hosts.executions.execution import marked
@@ -16,7 +17,7 @@ class Command(FactStep):
     """A command that runs only if `probe_script` fails, and after which `probe_script` must succeed (exit with 0).
 
     The probe runs again right before the command, because another script may have changed the host in between. The
-    output of the probe is shown as the current state. Both texts are sh; values in them must be quoted (`quote`).
+    output of the probe is shown as the current state. Both texts are sh; put values into them with `sh(t"…")`.
     """
 
     name: str
@@ -41,9 +42,8 @@ class Command(FactStep):
     def _probe(self) -> Probe:
         """The probe that runs `probe_script`, and prints `holds=STATUS` and then its output."""
         # In a function, because old shells can misparse what is inside `$( )` (see shell.py).
-        return Probe(
-            f'asked() {{ (\n{self.probe_script}\n) 2>&1; }}\nout=$(asked); echo "holds=$?"; printf \'%s\\n\' "$out"\n'
-        )
+        probe = Sh(self.probe_script)
+        return Probe(sh(t'asked() {{ (\n{probe}\n) 2>&1; }}\nout=$(asked); echo "holds=$?"; printf \'%s\\n\' "$out"\n'))
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Return the change `run`, with the probe's masked output as the current state; None if the probe succeeded."""
@@ -57,4 +57,4 @@ class Command(FactStep):
         return (self.command,)
 
     def script(self, change: Change) -> str:
-        return f"( {self.probe_script}\n) >/dev/null 2>&1 && exit 0\n{marked(self.command)}"
+        return sh(t"( {Sh(self.probe_script)}\n) >/dev/null 2>&1 && exit 0\n{marked(self.command)}")

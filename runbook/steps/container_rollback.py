@@ -1,15 +1,19 @@
 """Roll back the replacement of a container. The former one stays, stopped, until the new one is healthy."""
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import sh
 from runbook.engine.change import Change, ChangePayload
 from runbook.engine.restartable import DaemonReading
 from runbook.hosts.executions.execution import MAIN
 
-# The new container is removed only if the former one still exists. An interrupted run of this can be repeated.
-# `rm -f` of Docker 1.11 reports a busy device although it has removed the container (daemon/delete.go).
-_RETURN = """\
+
+def return_of(former: DaemonReading, name: str) -> Change:
+    """Return the change that removes the container `name`, and starts the former one with its name and its policy."""
+    former_name, policy = former.details["name"], former.details["restart"]
+    # The new container is removed only if the former one still exists. An interrupted run of this can be repeated.
+    # `rm -f` of Docker 1.11 reports a busy device although it has removed the container (daemon/delete.go).
+    script = sh(t"""\
 set -e
-id={id}
+id={former.instance}
 called=$(docker inspect --type container -f '{{{{.Name}}}}' "$id")
 made=$(docker inspect --type container -f '{{{{.Id}}}}' {name} 2>/dev/null) || made=$id
 if [ "$made" != "$id" ]; then
@@ -18,17 +22,6 @@ if [ "$made" != "$id" ]; then
 fi
 [ "$called" = /{former_name} ] || docker rename "$id" {former_name}
 docker update --restart {policy} "$id" >/dev/null
-{main}docker start "$id" >/dev/null
-"""
-
-
-def return_of(former: DaemonReading, name: str) -> Change:
-    """Return the change that removes the container `name`, and starts the former one with its name and its policy."""
-    script = _RETURN.format(
-        main=MAIN,
-        id=quote(former.instance),
-        name=quote(name),
-        former_name=quote(former.details["name"]),
-        policy=quote(former.details["restart"]),
-    )
+{MAIN}docker start "$id" >/dev/null
+""")
     return Change("start the former container", payload=ChangePayload(observed=former.instance, shell=script))

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from typing import Any, ClassVar
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, quote, sh
 from runbook.engine.change import Change, ChangePayload, ChangeUndo
 from runbook.engine.diff import ABSENT, before_after, compare_values
 from runbook.engine.restartable import DaemonReading, Restartable
@@ -474,69 +474,69 @@ class Container(Restartable):
         return mask_log("\n".join(log.lines), list_secrets(container.environment)).splitlines()
 
     def discard_script(self, former: DaemonReading) -> str:
-        return f"docker rm {quote(former.instance)} >/dev/null\n"
+        return sh(t"docker rm {former.instance} >/dev/null\n")
 
     def script(self, change: Change) -> str:
         """Return the sh text that makes the change or its rollback, and fails unless the container stays up."""
+        name, actions, observed = self.name, change.actions, change.payload.observed
         if change.undo.is_rollback:
-            functions = steady() + _UP.format(name=quote(change.payload.observed), tries=START_TRIES, loops=LOOPS)
-            return f"{functions}\n{change.payload.shell}up || {{ report; exit 1; }}\n"
-        if not change.actions:
+            return sh(t"{steady()}{_define_up(observed)}\n{Sh(change.payload.shell)}{_UP_OR_FAIL}")
+        if not actions:
             return NO_DOCKER
-        name, actions = quote(self.name), change.actions
-        lines = ["set -e", steady() + _UP.format(name=name, tries=START_TRIES, loops=LOOPS)]
+        lines = [sh(t"set -e\n{steady()}{_define_up(name)}")]
         if actions == ("create",):
-            return "\n".join(
-                [*lines, self._build_image_check(), self._build_run_script(change), "up || { report; exit 1; }", ""]
-            )
-        compare = _COMPARE_HOLDER if "rename" in actions else _COMPARE
-        lines.append(compare.format(name=name, observed=quote(change.payload.observed)))
+            run = self._build_run_script(change, Sh("exit 1"))
+            return Sh("\n").join([*lines, self._build_image_check(), run, _UP_OR_FAIL])
+        lines.append(_require_holder(name, observed) if "rename" in actions else _require_unreplaced(name, observed))
         if "clear" in actions:  # it never ran, so it contains nothing
-            lines.append(f"docker rm {name} >/dev/null")
+            lines.append(sh(t"docker rm {name} >/dev/null"))
         if actions[-1] == "replace":
-            stop = _REPLACE.format(name=name, old=quote(self._set_aside), policy=quote(_POLICY), main=MAIN)
-            end = "up || { report; exit 1; }\n" if change.undo.is_revocable else _DONE_OR_BACK
-            return "\n".join([*lines, self._build_image_check(), stop, self._build_run_script(change, "back"), end])
+            stop = _stop_and_set_aside(self._set_aside)
+            run = self._build_run_script(change, Sh("back"))
+            end = _UP_OR_FAIL if change.undo.is_revocable else _DONE_OR_BACK
+            return Sh("\n").join([*lines, self._build_image_check(), stop, run, end])
         commands = {
-            "rename": f'docker rename "$id" {name}',
-            "update": f'docker update --restart {quote(self.restart)} "$id"',
-            "start": 'docker start "$id"',
-            "unpause": 'docker unpause "$id"',
+            "rename": sh(t'docker rename "$id" {name}'),
+            "update": sh(t'docker update --restart {self.restart} "$id"'),
+            "start": Sh('docker start "$id"'),
+            "unpause": Sh('docker unpause "$id"'),
         }
-        lines += [f"{MAIN}{commands[action]} >/dev/null" for action in actions if action != "clear"]
-        return "\n".join([*lines, "up || { report; exit 1; }", ""])
+        lines += [sh(t"{MAIN}{commands[action]} >/dev/null") for action in actions if action != "clear"]
+        return Sh("\n").join([*lines, _UP_OR_FAIL])
 
-    def _build_image_check(self) -> str:
+    def _build_image_check(self) -> Sh:
         """Return the sh text that fails if the image is missing: otherwise `docker create` would try to pull it."""
-        image = quote(self.image)
-        return (
-            f"docker inspect --type image {image} >/dev/null 2>&1 || "
-            f"{{ echo there is no image {image} on this host: load its archive first >&2; exit 1; }}"
+        return sh(
+            t"docker inspect --type image {self.image} >/dev/null 2>&1 || "
+            t"{{ echo there is no image {self.image} on this host: load its archive first >&2; exit 1; }}"
         )
 
-    def _build_run_script(self, change: Change, otherwise: str = "exit 1") -> str:
+    def _build_run_script(self, change: Change, otherwise: Sh) -> Sh:
         """Return the sh text that creates and starts the container, and runs `otherwise` if that fails.
 
         Creation and start are separate commands, unlike in `docker run -d`, so that a container that cannot be started
         can be removed by its id.
         """
-        create = change.payload.shell or self._build_create_function((), {})
-        return f"{create}\n{_START.format(otherwise=otherwise)}"
+        create = Sh(change.payload.shell) or self._build_create_function((), {})
+        return sh(t"""\
+{create}
+made=$(create) || {otherwise}
+docker start "$made" >/dev/null || {{ docker rm -f "$made" >/dev/null; {otherwise}; }}""")
 
-    def _build_create_function(self, options: Collection[str], inherited: Mapping[str, str]) -> str:
+    def _build_create_function(self, options: Collection[str], inherited: Mapping[str, str]) -> Sh:
         """Return the sh function `create`, with further options and the values of the variables that they name.
 
         Values are taken from the environment of the shell, so that no secret appears in a process list.
         """
-        exports = [
-            f"export {key}={quote(_reveal_value(value))}" for key, value in {**inherited, **self.environment}.items()
-        ]
-        words = ["docker create", f"--name {quote(self.name)}", f"--restart {quote(self.restart)}"]
-        words += [f"-p {host}:{inside}" for host, inside in self.ports.items()]
-        words += [f"-e {key}" for key in self.environment]
-        words += [f"-v {quote(f'{host}:{inside}')}" for host, inside in self.volumes.items()]
+        # A value or a word of the command may be shell text, for a shell in the container. Here it is one word.
+        values = {**inherited, **self.environment}
+        exports = [sh(t"export {key}={quote(_reveal_value(value))}") for key, value in values.items()]
+        words = [sh(t"{MAIN}docker create --name {self.name} --restart {self.restart}")]
+        words += [sh(t"-p {host}:{inside}") for host, inside in self.ports.items()]
+        words += [sh(t"-e {key}") for key in self.environment]
+        words += [sh(t"-v {f'{host}:{inside}'}") for host, inside in self.volumes.items()]
         words += map(quote, (*options, self.image, *self.command))
-        return "\n".join(["create() {", *exports, MAIN + " ".join(words), "}"])
+        return Sh("\n").join([Sh("create() {"), *exports, Sh(" ").join(words), Sh("}")])
 
 
 @dataclass(frozen=True)
@@ -673,7 +673,15 @@ LOOPS = 5
 Docker pauses longer before each restart (0.1 s, 0.2 s, 0.4 s, …).
 """
 
-_UP = """\
+_POLICY = "{{with .HostConfig.RestartPolicy}}{{.Name}}{{with .MaximumRetryCount}}:{{.}}{{end}}{{end}}"
+_UP_OR_FAIL = Sh("up || { report; exit 1; }\n")
+# The engine rolls back only to a container that ran. A stopped one must not be lost either: it has the settings.
+_DONE_OR_BACK = Sh('up || { report || :; back; }\ndocker rm "$id" >/dev/null\n')
+
+
+def _define_up(name: str) -> Sh:
+    """Return the sh functions `up`, which fails unless the container stays up, and `report`, which shows its log."""
+    return sh(t"""\
 state() {{
   docker inspect --type container \\
     -f '{{{{.State.Running}}}} {{{{.State.Restarting}}}} {{{{.State.StartedAt}}}} {{{{.RestartCount}}}}' {name}
@@ -686,32 +694,40 @@ up() {{
   tries=0
   until steady runs; do
     case $was in ('false false '*) return 1;; esac
-    [ $tries -lt {tries} ] && [ "${{was##* }}" -lt {loops} ] || return 1
+    [ $tries -lt {START_TRIES} ] && [ "${{was##* }}" -lt {LOOPS} ] || return 1
     tries=$((tries+1)); sleep 0.2
   done
 }}
 report() {{
   echo {name} does not stay up. Its last lines: >&2
   docker logs --tail 20 {name} >&2
-}}"""
-_START = """\
-made=$(create) || {otherwise}
-docker start "$made" >/dev/null || {{ docker rm -f "$made" >/dev/null; {otherwise}; }}"""
-_COMPARE_HOLDER = """\
+}}""")
+
+
+def _require_holder(name: str, observed: str) -> Sh:
+    """Return the sh text that sets `$id` to the container that is taken over, and fails if that is gone."""
+    return sh(t"""\
 id={observed}
 docker inspect --type container "$id" >/dev/null 2>&1 || {{
   echo the container that was to become {name} is gone: run again >&2; exit 1
-}}"""
-_COMPARE = """\
+}}""")
+
+
+def _require_unreplaced(name: str, observed: str) -> Sh:
+    """Return the sh text that sets `$id` to the container `name`, and fails unless that is the observed one."""
+    return sh(t"""\
 id=$(docker inspect --type container -f '{{{{.Id}}}}' {name})
-[ "$id" = {observed} ] || {{ echo {name} was replaced meanwhile: review it, then run again >&2; exit 1; }}"""
-_POLICY = "{{with .HostConfig.RestartPolicy}}{{.Name}}{{with .MaximumRetryCount}}:{{.}}{{end}}{{end}}"
-# If the script is killed during the replacement, the previous container remains: stopped, renamed, and without a
-# restart policy. With `always`, a restart of Docker would start it beside the new one.
-_REPLACE = """\
+[ "$id" = {observed} ] || {{ echo {name} was replaced meanwhile: review it, then run again >&2; exit 1; }}""")
+
+
+def _stop_and_set_aside(old: str) -> Sh:
+    """Return the sh text that stops the container `$id`, renames it to `old`, and defines `back`, which undoes that."""
+    # If the script is killed during the replacement, the previous container remains: stopped, renamed, and without a
+    # restart policy. With `always`, a restart of Docker would start it beside the new one.
+    return sh(t"""\
 docker rm -f {old} >/dev/null 2>&1 || :
 ran=$(docker inspect --type container -f '{{{{.State.Running}}}}' "$id")
-policy=$(docker inspect --type container -f {policy} "$id")
+policy=$(docker inspect --type container -f {_POLICY} "$id")
 called=$(docker inspect --type container -f '{{{{.Name}}}}' "$id")
 back() {{
   [ -z "$made" ] || docker rm -f "$made" >/dev/null 2>&1 || :
@@ -720,11 +736,9 @@ back() {{
   exit 1
 }}
 made=''
-{main}docker stop "$id" >/dev/null
+{MAIN}docker stop "$id" >/dev/null
 docker rename "$id" {old}
-docker update --restart no "$id" >/dev/null || back"""
-# The engine rolls back only to a container that ran. A stopped one must not be lost either: it has the settings.
-_DONE_OR_BACK = 'up || { report || :; back; }\ndocker rm "$id" >/dev/null\n'
+docker update --restart no "$id" >/dev/null || back""")
 
 
 def _format_restart_policy(policy: Mapping[str, Any]) -> str:

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from runbook._util.hashing import sha256
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.change import Change, ChangePayload, ChangeUndo
 from runbook.engine.diff import (
     Differences,
@@ -41,53 +41,29 @@ from runbook.hosts.ssh.state_directory import FSYNC, state_path
 CONTENT_CAP = LARGEST
 """Size limit in bytes up to which a file's content is fetched for the diff; above it, only the hash."""
 
-# The new file is staged on the target's mount, so that the rename is atomic, but never in the target's directory: in
-# /etc/mesos-master a stray file is an unknown flag, which is fatal. Within a record only the first backup of a file is
-# kept: it is the state before the record. If restorecon would not change the SELinux label of the replaced file (such
-# as a customizable type that an administrator set), the new file gets the same label, otherwise that of the policy. The
-# label is set before the rename (`mv -Z` of coreutils 8.22 sets it after), so that a killed script leaves no file with
-# a wrong one. A file system without labels is no error.
-_WRITE_FILE = """\
-set -e
-p={path}; d={parent}
-[ -d "$d" ] || {{ echo "directory $d does not exist" >&2; exit 1; }}
-base={state}/staging
-mkdir -p -m 700 "$base"
-mount=$(stat -c %m "$d")
-[ "$(stat -c %m "$base")" = "$mount" ] || base=${{mount%/}}
-stage=$(mktemp -d "$base/.runbook.XXXXXX")
-trap 'rm -rf "$stage"' EXIT
-trap 'exit 1' HUP INT TERM
-t=$stage/new
-base64 -d > "$t" {content}
-s=$(sha256sum < "$t"); [ "${{s%% *}}" = {desired} ] || {{ echo "the content was damaged on its way" >&2; exit 1; }}
-chown {owner} "$t"
-chmod {mode} "$t"
-{compare}
-{backup}if selinuxenabled 2>/dev/null; then
-  if [ -e "$p" ] && l=$(restorecon -n -v "$p" 2>/dev/null) && [ -z "$l" ]
-  then chcon --reference="$p" "$t"
-  else chcon "$(matchpathcon -n "$p")" "$t"
-  fi 2>/dev/null || :
-fi
-{fsync} of="$t"
-{main}mv -fT "$t" {path}
-"""
-_BACKUP = """\
+_RELABEL = Sh('if selinuxenabled 2>/dev/null; then restorecon "$p" || :; fi\n')
+
+
+def _build_backup_script() -> Sh:
+    """Return the sh text that copies the file `$p` of the directory `$d` to the record's backup, unless that has it."""
+    return sh(t"""\
 b="$RUNBOOK_BACKUP"
 if [ -e "$p" ] && ! [ -e "$b$p" ]; then
-  mkdir -p -m 700 {state}/backup "$b"; mkdir -p "$b$d"; cp -p "$p" "$b/.part"
-  {fsync} of="$b/.part"; mv -f "$b/.part" "$b$p"
+  mkdir -p -m 700 {state_path()}/backup "$b"; mkdir -p "$b$d"; cp -p "$p" "$b/.part"
+  {FSYNC} of="$b/.part"; mv -f "$b/.part" "$b$p"
 fi
-"""
-_RELABEL = 'if selinuxenabled 2>/dev/null; then restorecon "$p" || :; fi\n'
-_COMPARE = """\
+""")
+
+
+def _require_unchanged(observed: str) -> Sh:
+    """Return the sh text that fails unless the file `$p` is as `observed`: its SHA-256, or `absent`."""
+    return sh(t"""\
 if [ -L "$p" ]; then now=link
 elif [ -f "$p" ]; then s=$(sha256sum < "$p"); now=${{s%% *}}
 elif [ -e "$p" ]; then now=other
 else now=absent
 fi
-[ "$now" = {observed} ] || {{ echo "$p was changed since it was read: review it, then run again" >&2; exit 1; }}"""
+[ "$now" = {observed} ] || {{ echo "$p was changed since it was read: review it, then run again" >&2; exit 1; }}""")
 
 
 def _normalize_attributes(mode: str, owner: str, group: str) -> dict[str, str]:
@@ -122,7 +98,7 @@ def _choose_attributes(host: HostFacts, step: File | Directory, present: HostFil
 
 
 def _format_mode_and_owner(step: File | Directory, change: Change) -> tuple[str, str]:
-    """Return the arguments of chmod and chown, such as `0644` and `root:root`. They are not quoted."""
+    """Return the arguments of chmod and chown, such as `0644` and `root:root`."""
     attributes = change.payload.attributes or _normalize_attributes(step.mode, step.owner, step.group)
     return attributes["mode"].zfill(4), f"{attributes['owner']}:{attributes['group']}"
 
@@ -203,26 +179,47 @@ class _FileStep(FactStep):
             f"set {', '.join(differences)}", before_after(differences), payload=ChangePayload(observed=digest)
         )
 
-    def _build_write_script(self, change: Change, mode: str, owner: str, *, keep: bool = True) -> str:
+    def _build_write_script(self, change: Change, mode: str, owner: str, *, keep: bool = True) -> Sh:
         """Return the sh text that replaces the file atomically. It fails if the file was changed since the plan.
 
-        `mode` and `owner` (user:group) are already quoted for sh. With `keep`, the script first copies the previous
-        content to the record's backup on the host.
+        `mode` and `owner` (user:group) are values, or `Sh` that expands to them. With `keep`, the script first copies
+        the previous content to the record's backup on the host.
         """
         content = change.payload.content or b""
-        return _WRITE_FILE.format(
-            main=MAIN,
-            fsync=FSYNC,
-            path=quote(self.path),
-            parent=quote(str(Path(self.path).parent)),
-            state=state_path(),
-            content=heredoc(content),
-            desired=sha256(content),
-            owner=owner,
-            mode=mode,
-            compare=_COMPARE.format(observed=quote(change.payload.observed)),
-            backup=_BACKUP.format(state=state_path(), fsync=FSYNC) if keep else "",
-        )
+        digest = sha256(content)
+        backup = _build_backup_script() if keep else Sh("")
+        # The new file is staged on the target's mount, so that the rename is atomic, but never in the target's
+        # directory: in /etc/mesos-master a stray file is an unknown flag, which is fatal. Within a record only the
+        # first backup of a file is kept: it is the state before the record. If restorecon would not change the SELinux
+        # label of the replaced file (such as a customizable type that an administrator set), the new file gets the same
+        # label, otherwise that of the policy. The label is set before the rename (`mv -Z` of coreutils 8.22 sets it
+        # after), so that a killed script leaves no file with a wrong one. A file system without labels is no error.
+        return sh(t"""\
+set -e
+p={self.path}; d={Path(self.path).parent}
+[ -d "$d" ] || {{ echo "directory $d does not exist" >&2; exit 1; }}
+base={state_path()}/staging
+mkdir -p -m 700 "$base"
+mount=$(stat -c %m "$d")
+[ "$(stat -c %m "$base")" = "$mount" ] || base=${{mount%/}}
+stage=$(mktemp -d "$base/.runbook.XXXXXX")
+trap 'rm -rf "$stage"' EXIT
+trap 'exit 1' HUP INT TERM
+t=$stage/new
+base64 -d > "$t" {heredoc(content)}
+s=$(sha256sum < "$t"); [ "${{s%% *}}" = {digest} ] || {{ echo "the content was damaged on its way" >&2; exit 1; }}
+chown {owner} "$t"
+chmod {mode} "$t"
+{_require_unchanged(change.payload.observed)}
+{backup}if selinuxenabled 2>/dev/null; then
+  if [ -e "$p" ] && l=$(restorecon -n -v "$p" 2>/dev/null) && [ -z "$l" ]
+  then chcon --reference="$p" "$t"
+  else chcon "$(matchpathcon -n "$p")" "$t"
+  fi 2>/dev/null || :
+fi
+{FSYNC} of="$t"
+{MAIN}mv -fT "$t" {self.path}
+""")
 
 
 @dataclass(frozen=True)
@@ -324,17 +321,16 @@ class File(_FileStep):
 
     def script(self, change: Change) -> str:
         """Return the sh text that writes the file, or only sets its owner, mode and SELinux label."""
-        mode, owner = map(quote, _format_mode_and_owner(self, change))
+        mode, owner = _format_mode_and_owner(self, change)
         if change.payload.content is not None:
             return self._build_write_script(change, mode, owner, keep=not self.secret)
-        return "\n".join(
-            [
-                f"set -e\np={quote(self.path)}",
-                _COMPARE.format(observed=quote(change.payload.observed)),
-                f'{MAIN}chown {owner} "$p"\n{MAIN}chmod {mode} "$p"',
-                _RELABEL,
-            ]
-        )
+        return sh(t"""\
+set -e
+p={self.path}
+{_require_unchanged(change.payload.observed)}
+{MAIN}chown {owner} "$p"
+{MAIN}chmod {mode} "$p"
+{_RELABEL}""")
 
 
 class EditedFile(_FileStep):
@@ -379,11 +375,11 @@ class EditedFile(_FileStep):
     def script(self, change: Change) -> str:
         """Return the sh text that writes the edited content, or only restores the SELinux label."""
         if change.payload.content is None:
-            return f"set -e\np={quote(self.path)}\n{_RELABEL}"
+            return sh(t"set -e\np={self.path}\n{_RELABEL}")
         if change.payload.observed == "absent":
             return self._build_write_script(change, "0644", "root:root")
-        keep = f"set -e\nmode=$(stat -c %a {quote(self.path)}); owner=$(stat -c %u:%g {quote(self.path)})\n"
-        return keep + self._build_write_script(change, '"$mode"', '"$owner"')
+        write = self._build_write_script(change, Sh('"$mode"'), Sh('"$owner"'))
+        return sh(t"set -e\nmode=$(stat -c %a {self.path}); owner=$(stat -c %u:%g {self.path})\n{write}")
 
 
 @dataclass(frozen=True)
@@ -429,23 +425,19 @@ class Lines(EditedFile):
         return before if after == before + b"\n" else after
 
 
-_PUT_AWAY = """\
+def put_away(*paths: str) -> Sh:
+    """Return the sh text that removes files. It first copies each to the record's backup, unless that has it."""
+    calls = Sh("").join(sh(t"{MAIN}put_away {path}\n") for path in paths)
+    return sh(t"""\
 put_away() {{
   b=$RUNBOOK_BACKUP
   if ! [ -e "$b$1" ]; then
-    mkdir -p -m 700 {state}/backup "$b"; mkdir -p "$b${{1%/*}}"; cp -p "$1" "$b/.part" || exit 1
-    {fsync} of="$b/.part"; mv -f "$b/.part" "$b$1" || exit 1
+    mkdir -p -m 700 {state_path()}/backup "$b"; mkdir -p "$b${{1%/*}}"; cp -p "$1" "$b/.part" || exit 1
+    {FSYNC} of="$b/.part"; mv -f "$b/.part" "$b$1" || exit 1
   fi
   rm -f "$1"
 }}
-"""
-
-
-def put_away(*paths: str) -> str:
-    """Return the sh text that removes files. It first copies each to the record's backup, unless that has it."""
-    return _PUT_AWAY.format(state=state_path(), fsync=FSYNC) + "".join(
-        f"{MAIN}put_away {quote(path)}\n" for path in paths
-    )
+{calls}""")
 
 
 @dataclass(frozen=True)
@@ -483,7 +475,7 @@ class Absent(FactStep):
 
     def script(self, change: Change) -> str:
         """Return the sh text that removes the file, after copying it to the backup. The engine runs it."""
-        return f"set -e\n{put_away(self.path)}"
+        return sh(t"set -e\n{put_away(self.path)}")
 
 
 @dataclass(frozen=True)
@@ -536,7 +528,11 @@ class Directory(FactStateStep):
         return ()
 
     def script(self, change: Change) -> str:
-        path = quote(self.path)
         mode, owner = _format_mode_and_owner(self, change)
         mode = mode.zfill(5)  # with fewer digits, a directory keeps its setgid bit (chmod(1))
-        return f"set -e\n{MAIN}mkdir -p {path}\n{MAIN}chown {quote(owner)} {path}\n{MAIN}chmod {mode} {path}\n"
+        return sh(t"""\
+set -e
+{MAIN}mkdir -p {self.path}
+{MAIN}chown {owner} {self.path}
+{MAIN}chmod {mode} {self.path}
+""")

@@ -17,7 +17,7 @@ from pathlib import Path
 
 from runbook._util.hashing import file_sha256, sha256
 from runbook._util.paths import cached_until_modified
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.change import Change, ChangePayload, ChangeReview
 from runbook.engine.checks import CheckOutcome, check
 from runbook.engine.diff import before_after
@@ -36,7 +36,7 @@ from runbook.site import HostParameters, ImageParameters, Role
 from runbook.site.files import UNKNOWN_SHA256
 from runbook.site.values import why_unversioned, with_tag
 
-NO_DOCKER = "echo 'Docker does not answer on this host: chapter 5 installs and starts it' >&2; exit 1\n"
+NO_DOCKER = Sh("echo 'Docker does not answer on this host: chapter 5 installs and starts it' >&2; exit 1\n")
 """The script of a change that needs Docker on a host where it does not answer."""
 
 
@@ -254,12 +254,11 @@ class Image(FactStep):
         """Return the sh text that loads the uploaded archive, checks for the tag, and deletes the upload."""
         if not change.actions:
             return NO_DOCKER
-        remote, tag = quote(self._remote), quote(self.tag)
-        return (
-            f"set -e\ndocker load -i {remote}\n"
-            f"docker inspect --type image {tag} >/dev/null 2>&1 || "
-            f"{{ echo the archive was loaded but contains no image {tag} >&2; exit 1; }}\n"
-            f"rm -f {remote}\nrmdir {quote(self._remote.rpartition('/')[0])} 2>/dev/null || :\n"
+        return sh(
+            t"set -e\ndocker load -i {self._remote}\n"
+            t"docker inspect --type image {self.tag} >/dev/null 2>&1 || "
+            t"{{ echo the archive was loaded but contains no image {self.tag} >&2; exit 1; }}\n"
+            t"rm -f {self._remote}\nrmdir {self._remote.rpartition('/')[0]} 2>/dev/null || :\n"
         )
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 lazy from pydantic import JsonValue
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, quote, sh
 from runbook.engine.change import Change
 from runbook.engine.step import check_path
 from runbook.errors import StepFailed
@@ -60,7 +60,7 @@ class JsonMembers(EditedFile):
         """Return the sh text that writes the file. For a new file, it first creates the directory."""
         script = super().script(change)
         if change.payload.observed == "absent":
-            return f"mkdir -p {quote(self.path.rpartition('/')[0])} || exit 1\n{script}"
+            return sh(t"mkdir -p {self.path.rpartition('/')[0]} || exit 1\n{Sh(script)}")
         return script
 
     def _edited(self, before: bytes) -> bytes:

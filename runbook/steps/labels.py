@@ -11,7 +11,7 @@ calls container_file_t from 7.4 on, with the old name as an alias.
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import sh
 from runbook.engine.change import Change
 from runbook.engine.diff import ABSENT, Differences
 from runbook.engine.step import FactStateStep
@@ -64,5 +64,4 @@ class ContainerDirectory(FactStateStep):
         return "label it for containers"
 
     def script(self, change: Change) -> str:
-        path = quote(self.path)
-        return f"set -e\nmkdir -p {path}\nchcon -R -t {TYPE} {path}\n"
+        return sh(t"set -e\nmkdir -p {self.path}\nchcon -R -t {TYPE} {self.path}\n")

@@ -7,33 +7,29 @@ docs/record-format.md describes the format. Only root can read it: the digest of
 
 import posixpath
 import re
-import shlex
 from collections.abc import Sequence
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, quote, sh
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.files import DirectoryEntries, FileDigest, FileText
 from runbook.hosts.facts.paths import HostFile
 from runbook.hosts.ssh.state_directory import state_path
 
-# Without a note the times decide, so no failure here may fail the start.
-_BEGIN = """\
-_loaded=$(echo "format 1, from $(date +%s.%N)"
-  find -L {paths} -maxdepth 1 -type f -size -16M -exec sha256sum {{}} + 2>/dev/null) || :
-"""
-_END = """\
-(umask 077; mkdir -p {directory} && printf '%s\\n' "$_loaded" > {note}) 2>/dev/null || :
-"""
 _TICKS = 0.05
 """Seconds by which the start of a process, which the kernel counts in ticks, may seem earlier than it was."""
 
 
-def noting_loaded(name: str, paths: Sequence[str], start: str) -> str:
+def noting_loaded(name: str, paths: Sequence[str], start: str) -> Sh:
     """Return the sh text `start`, which exits if the service does not come up, with the writing of its note."""
     if not paths:
-        return start
-    end = _END.format(directory=quote(state_path("loaded")), note=quote(_locate_note(name)))
-    return _BEGIN.format(paths=shlex.join(paths)) + start + end
+        return Sh(start)
+    directory, note = state_path("loaded"), _locate_note(name)
+    # Without a note the times decide, so no failure here may fail the start.
+    return sh(t"""\
+_loaded=$(echo "format 1, from $(date +%s.%N)"
+  find -L {list(paths)} -maxdepth 1 -type f -size -16M -exec sha256sum {{}} + 2>/dev/null) || :
+{Sh(start)}(umask 077; mkdir -p {directory} && printf '%s\\n' "$_loaded" > {note}) 2>/dev/null || :
+""")
 
 
 def has_loaded(host: HostFacts, name: str, started: float, file: HostFile) -> bool:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, ClassVar
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.change import Change, ChangePayload
 from runbook.engine.diff import Differences, before_after
 from runbook.engine.step import ANYTHING, FactStateStep, FactStep, check_name
@@ -202,7 +202,7 @@ class Rpm(FactStep):
         )
 
     def script(self, change: Change) -> str:
-        return f"{MAIN}rpm {self._options(change)} {quote(self._remote)}\n"
+        return sh(t"{MAIN}rpm {Sh(self._options(change))} {self._remote}\n")
 
     def _options(self, change: Change) -> str:
         """Return the options of `rpm` that install the file, or replace another version with it."""

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook._util.wording import first
 from runbook.engine.change import Change
 from runbook.engine.step import ANYTHING, FactStep
@@ -77,13 +77,14 @@ def with_files(change: Change, software: Software, packages: Sequence[SavedPacka
     return replace(change, diff=change.diff + "".join(lines), payload=replace(change.payload, uploads=uploads))
 
 
-def install_script(change: Change) -> str:
+def install_script(change: Change) -> Sh:
     """Return the sh text that installs the uploads of a change. The files stay, for the next backup to find."""
-    command = f"rpm -Uvh --oldpackage {' '.join(quote(upload.remote) for upload in change.payload.uploads)}"
+    files = [upload.remote for upload in change.payload.uploads]
+    commands = [sh(t"rpm -Uvh --oldpackage {files}")]
     directories = {path for upload in change.payload.uploads for path in _list_ghost_directories(upload.local)}
     if directories:
-        command += f" && (umask 022; mkdir -p {' '.join(map(quote, sorted(directories)))})"
-    return f"{MAIN}{command}\n"
+        commands.append(sh(t"(umask 022; mkdir -p {sorted(directories)})"))
+    return sh(t"{MAIN}{Sh(' && ').join(commands)}\n")
 
 
 def _list_ghost_directories(package: Path) -> set[str]:

@@ -18,7 +18,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import ClassVar, Self
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, quote, sh
 from runbook.engine.change import Change, ChangePayload, ChangeReview
 from runbook.engine.checks import Precondition
 from runbook.engine.diff import Differences, before_after
@@ -434,101 +434,52 @@ class Service(_ServiceBase):
 
     def script(self, change: Change) -> str:
         """Return the sh text that reloads systemd and runs the actions. It fails unless a started service stays up."""
-        name = quote(self.name)
-        status = f"systemctl --no-pager --full -n 20 status {name} >&2"
-        lines = ["systemctl daemon-reload || exit 1"]
+        name = self.name
+        fail = sh(t"{{ systemctl --no-pager --full -n 20 status {name} >&2; exit 1; }}")
+        lines = [Sh("systemctl daemon-reload || exit 1")]
         for action in change.actions:
             if action in ("start", "restart"):
-                lines.append(f"systemctl reset-failed {name} 2>/dev/null")  # lifts the limit on starts
-            lines.append(f"{MAIN}systemctl {action} {name} || {{ {status}; exit 1; }}")
+                lines.append(sh(t"systemctl reset-failed {name} 2>/dev/null"))  # lifts the limit on starts
+            lines.append(sh(t"{MAIN}systemctl {action.split()} {name} || {fail}"))
             if action == "stop":  # a JVM exits with 143, which leaves its unit failed
-                lines.append(f"systemctl reset-failed {name} 2>/dev/null || :")
+                lines.append(sh(t"systemctl reset-failed {name} 2>/dev/null || :"))
         if starts(change):
             properties = "ActiveState,SubState,MainPID"
-            if self.name.endswith(_WITHOUT_PROCESS):  # systemd 219-78 fails at a property that the unit lacks
+            if name.endswith(_WITHOUT_PROCESS):  # systemd 219-78 fails at a property that the unit lacks
                 properties = "ActiveState"
-            lines.append(f"{steady()}state() {{ systemctl show -p {properties} {name}; }}")
-            stays = "steady state && state | grep -qx ActiveState=active"
+            lines.append(sh(t"{steady()}state() {{ systemctl show -p {properties} {name}; }}"))
+            stays = Sh("steady state && state | grep -qx ActiveState=active")
             if self.may_end_once:
-                rounds = " ".join(map(str, range(_END_ROUNDS)))
-                lines.append(f"for _ in {rounds}; do {stays} || {{ systemctl restart {name}; break; }}; done")
-            lines.append(f"{stays} || {{ {status}; exit 1; }}")
-        return noting_loaded(self.name, self.restart_if_newer if starts(change) else (), "\n".join(lines) + "\n")
+                rounds = list(range(_END_ROUNDS))
+                lines.append(sh(t"for _ in {rounds}; do {stays} || {{ systemctl restart {name}; break; }}; done"))
+            lines.append(sh(t"{stays} || {fail}"))
+        commands = Sh("").join(sh(t"{line}\n") for line in lines)
+        return noting_loaded(name, self.restart_if_newer if starts(change) else (), commands)
 
 
-def steady() -> str:
+def steady() -> Sh:
     """Return the definition of the sh function `steady COMMAND…`.
 
     It succeeds if the command does, and its output stays the same for STEADY seconds. `$was` keeps the first output.
     The output must identify the process, so that a restart between two calls is noticed.
     """
-    return _STEADY.format(pause=STEADY / 4)
-
-
-_STEADY = """\
+    return sh(t"""\
 steady() {{
   was=$("$@") || return 1
-  for _ in 1 2 3 4; do sleep {pause:g}; [ "$("$@")" = "$was" ] || return 1; done
+  for _ in 1 2 3 4; do sleep {STEADY / 4:g}; [ "$("$@")" = "$was" ] || return 1; done
 }}
-"""
+""")
 
 
-_AWAIT = """\
+def _define_await(seconds: int) -> Sh:
+    """Return the sh function `await COMMAND…`, which repeats a command until it succeeds or the time is over."""
+    return sh(t"""\
 await() {{
   n=0
-  while [ $n -lt {rounds} ]; do "$@" && return 0; sleep 0.2; n=$((n+1)); done
+  while [ $n -lt {seconds * 5} ]; do "$@" && return 0; sleep 0.2; n=$((n+1)); done
   return 1
 }}
-"""
-
-
-_PID_OF = """\
-ours() {{
-  {{ _words=$(exec tr '\\0' ' ' < "/proc/$1/cmdline"); }} 2>/dev/null || return 1
-  case $_words in (*{process}*) ! in_container "$1";; (*) return 1;; esac
-}}
-pid_of() {{
-  pid=$(cat {pid_file} 2>/dev/null)
-  case $pid in (''|*[!0-9]*) return 1;; esac
-  ours "$pid" && echo "$pid"
-}}
-running_user() {{
-  _pid=$(pid_of) && _uid=$(awk '$1 == "Uid:" {{ print $3 }}' "/proc/$_pid/status") || return 1
-  _entry=$(getent passwd "$_uid") || _entry=$_uid
-  echo "${{_entry%%:*}}"
-}}
-as_user() {{
-  _user=$1; shift
-  if [ "$_user" = "$(id -un)" ]; then "$@"
-  elif command -v runuser >/dev/null; then runuser -u "$_user" -- "$@"
-  else su -s /bin/sh -- "$_user" -c 'exec "$@"' sh "$@"; fi
-}}
-"""
-
-
-_STOP = """\
-old=$(pid_of)
-{main}{stop} || exit 1
-gone() {{ [ -z "$old" ] || ! ours "$old"; }}
-await gone || {{ echo {name} did not stop within {timeout} s: process "$old" still runs >&2; exit 1; }}
-"""
-
-
-# If the pid file names another process, only its program is shown: its arguments may contain passwords.
-_START = """\
-{main}( cd {directory} 2>/dev/null || cd /; {start} ) || exit 1
-failed() {{
-  echo {name} "$1" >&2
-  pid=$(cat {pid_file} 2>/dev/null)
-  if [ -n "$pid" ] && [ -r "/proc/$pid/cmdline" ] && ! ours "$pid"; then
-    other=$(tr '\\0' '\\n' < "/proc/$pid/cmdline" | head -n 1)
-    echo {pid_file} names process "$pid", which is another program: "$other" >&2
-  fi
-  exit 1
-}}
-await pid_of > /dev/null || failed "did not start within {timeout} s"
-steady pid_of || failed "ended as soon as it had started: read its log"
-"""
+""")
 
 
 @dataclass(frozen=True)
@@ -576,7 +527,28 @@ class CommandService(_ServiceBase):
     @property
     def functions(self) -> str:
         """The sh functions `as_user USER COMMAND…`, and `pid_of` and `running_user`, which fail without a process."""
-        return HOST_PROCESSES + _PID_OF.format(process=quote(self.process), pid_file=quote(self.pid_file))
+        return sh(t"""\
+{HOST_PROCESSES}ours() {{
+  {{ _words=$(exec tr '\\0' ' ' < "/proc/$1/cmdline"); }} 2>/dev/null || return 1
+  case $_words in (*{self.process}*) ! in_container "$1";; (*) return 1;; esac
+}}
+pid_of() {{
+  pid=$(cat {self.pid_file} 2>/dev/null)
+  case $pid in (''|*[!0-9]*) return 1;; esac
+  ours "$pid" && echo "$pid"
+}}
+running_user() {{
+  _pid=$(pid_of) && _uid=$(awk '$1 == "Uid:" {{ print $3 }}' "/proc/$_pid/status") || return 1
+  _entry=$(getent passwd "$_uid") || _entry=$_uid
+  echo "${{_entry%%:*}}"
+}}
+as_user() {{
+  _user=$1; shift
+  if [ "$_user" = "$(id -un)" ]; then "$@"
+  elif command -v runuser >/dev/null; then runuser -u "$_user" -- "$@"
+  else su -s /bin/sh -- "$_user" -c 'exec "$@"' sh "$@"; fi
+}}
+""")
 
     @property
     def needed_facts(self) -> Sequence[AnyFact]:
@@ -632,31 +604,42 @@ class CommandService(_ServiceBase):
     def plan_rollback(self, host: HostFacts, former: DaemonReading) -> Change:
         """Return the start or restart that runs the daemon as the `former` one ran, such as under the same user."""
         # The script would take these variables from the running process, so pass it those of the former one.
-        variables = "".join(f"{name}={quote(value)}\n" for name, value in former.details.items())
+        variables = Sh("").join(sh(t"{name}={value}\n") for name, value in former.details.items())
         if self.read_daemon(host).instance:
             return Change("restart", actions=("stop", "start"), payload=ChangePayload(shell=variables))
         return Change("start", actions=("start",), payload=ChangePayload(shell=variables))
 
     def script(self, change: Change) -> str:
         """Return the sh text that stops and starts the daemon as `change.actions` say, and waits for each result."""
-        fields = {
-            "name": quote(self.name),
-            "main": MAIN,
-            "pid_file": quote(self.pid_file),
-            "timeout": self.timeout,
-            "directory": quote(self.directory),
-            "start": self._command("start"),
-            "stop": self._command("stop"),
-        }
-        actions = {"start": _START, "stop": _STOP}
-        commands = "".join(actions[action].format(**fields) for action in change.actions)
-        return (
-            self.functions
-            + _AWAIT.format(rounds=self.timeout * 5)
-            + steady()
-            + self._prepare(change)
-            + noting_loaded(self.name, self.restart_if_newer if starts(change) else (), commands)
-        )
+        builders = {"start": self._build_start_script, "stop": self._build_stop_script}
+        commands = Sh("").join(builders[action]() for action in change.actions)
+        noted = noting_loaded(self.name, self.restart_if_newer if starts(change) else (), commands)
+        return sh(t"{Sh(self.functions)}{_define_await(self.timeout)}{steady()}{Sh(self._prepare(change))}{noted}")
+
+    def _build_stop_script(self) -> Sh:
+        return sh(t"""\
+old=$(pid_of)
+{MAIN}{Sh(self._command("stop"))} || exit 1
+gone() {{ [ -z "$old" ] || ! ours "$old"; }}
+await gone || {{ echo {self.name} did not stop within {self.timeout} s: process "$old" still runs >&2; exit 1; }}
+""")
+
+    def _build_start_script(self) -> Sh:
+        # If the pid file names another process, only its program is shown: its arguments may contain passwords.
+        return sh(t"""\
+{MAIN}( cd {self.directory} 2>/dev/null || cd /; {Sh(self._command("start"))} ) || exit 1
+failed() {{
+  echo {self.name} "$1" >&2
+  pid=$(cat {self.pid_file} 2>/dev/null)
+  if [ -n "$pid" ] && [ -r "/proc/$pid/cmdline" ] && ! ours "$pid"; then
+    other=$(tr '\\0' '\\n' < "/proc/$pid/cmdline" | head -n 1)
+    echo {self.pid_file} names process "$pid", which is another program: "$other" >&2
+  fi
+  exit 1
+}}
+await pid_of > /dev/null || failed "did not start within {self.timeout} s"
+steady pid_of || failed "ended as soon as it had started: read its log"
+""")
 
     def _prepare(self, change: Change) -> str:
         """Return the sh text that sets `$user` before a start or restart, and fails if it cannot act as that user.
@@ -666,14 +649,15 @@ class CommandService(_ServiceBase):
         if not starts(change):
             return ""
         choice = change.payload.shell if change.undo.is_rollback else self._choose_user()
-        return f'{choice}(cd / && as_user "$user" true) || exit 1\n'
+        return sh(t'{Sh(choice)}(cd / && as_user "$user" true) || exit 1\n')
 
     def _choose_user(self) -> str:
         """Return the sh line that sets `$user`: to `self.user`, or else the user of the process, or else the login."""
-        return f"user={quote(self.user)}\n" if self.user else "user=$(running_user || id -un)\n"
+        return sh(t"user={self.user}\n") if self.user else Sh("user=$(running_user || id -un)\n")
 
     def _command(self, action: str) -> str:
         """Return the sh command for `start` or `stop`."""
+        words = [quote(word) for word in (self.stop if action == "stop" else self.start)]  # also a text for `sh -c`
         if action == "stop":
-            return " ".join(map(quote, self.stop))
-        return f'as_user "$user" env LC_ALL={quote(self.locale)} {" ".join(map(quote, self.start))}'
+            return Sh(" ").join(words)
+        return sh(t'as_user "$user" env LC_ALL={self.locale} {words}')

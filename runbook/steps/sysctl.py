@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.change import Change, ChangePayload, ChangeUndo
 from runbook.engine.diff import ABSENT, before_after
 from runbook.engine.step import FactStep
@@ -34,22 +34,6 @@ _INTERFACES = "/proc/net/dev"
 _OF_INTERFACES = re.compile(r"net\.(ipv[46])\.(conf\..*|ip_forward)")
 _DISABLED = "# overridden by runbook: "
 _FORMER = "# former value: "
-
-# The kernel may take some fields of a value and refuse the next, or store another value. Any failure, also of the
-# files that follow, restores the former value.
-_SET = """\
-kernel={path}; former=$(cat "$kernel") || exit 1
-trap '[ $? = 0 ] || printf "%s\\n" "$former" > "$kernel"' EXIT
-trap 'exit 1' HUP INT TERM
-{main}printf '%s\\n' {value} > {path} || {{ echo "the kernel refuses the value: correct it" >&2; exit 1; }}
-set -f; set -- $(cat "$kernel"); set +f
-[ "$*" = {value} ] || {{ echo "the kernel stores the value as '$*': write it in that form" >&2; exit 1; }}
-"""
-_REFUSE_SHARED_KERNEL = """\
-if [ -e /run/systemd/container ] && [ "$(stat -f -c %T {path})" = proc ]; then
-  echo "the host is a container, and shares this parameter with its machine: set it there" >&2; exit 1
-fi
-"""
 
 
 @dataclass(frozen=True)
@@ -143,11 +127,11 @@ class Sysctl(FactStep):
             desired = self._desired
             lines = self._find_conflicts(main_file)
             old, new = "", _DISABLED
-        actions, diff, script = [], "", ""
+        actions, diff, scripts = [], "", []
         if current is not None and current != desired:
             actions.append(f"set to {desired}")
             diff += before_after({self.name: (current, desired)})
-            script += self._build_set_script(desired)
+            scripts.append(self._build_set_script(desired))
         file = self._build_file_step(former)
         if written := file.plan_on(host, pending):
             actions.append("remove its file" if self.absent else "save for the next boot")
@@ -159,12 +143,12 @@ class Sysctl(FactStep):
         if not actions:
             return None
         if written:
-            script += f"(\n{file.script(written)})\n[ $? = 0 ] || exit 1\n"
+            scripts.append(sh(t"(\n{Sh(file.script(written))})\n[ $? = 0 ] || exit 1\n"))
         if lines:
-            expression = quote(f"s,^{old}({self._assignment}),{new}\\1,")
-            script += f"{MAIN}sed -r -i --follow-symlinks {expression} {quote(SYSCTL_CONF)}\n"
+            expression = f"s,^{old}({self._assignment}),{new}\\1,"
+            scripts.append(sh(t"{MAIN}sed -r -i --follow-symlinks {expression} {SYSCTL_CONF}\n"))
         undo = ChangeUndo(outlasts_rollback=True)
-        change = Change(", ".join(actions), diff, payload=ChangePayload(shell=script), undo=undo)
+        change = Change(", ".join(actions), diff, payload=ChangePayload(shell=Sh("").join(scripts)), undo=undo)
         if harm := find_harm(host, self.name, desired):
             return replace(change, gate="change-setting", consequence=f"set {self.name} to {desired}: {harm}")
         return change
@@ -199,12 +183,25 @@ class Sysctl(FactStep):
             if re.search(f"(?m)^{self._assignment}", text):
                 break
 
-    def _build_set_script(self, value: str) -> str:
-        path = quote(self._kernel_path)
-        script = _SET.format(path=path, value=quote(value), main=MAIN)
+    def _build_set_script(self, value: str) -> Sh:
+        path = self._kernel_path
+        # The kernel may take some fields of a value and refuse the next, or store another value. Any failure, also of
+        # the files that follow, restores the former value.
+        script = sh(t"""\
+kernel={path}; former=$(cat "$kernel") || exit 1
+trap '[ $? = 0 ] || printf "%s\\n" "$former" > "$kernel"' EXIT
+trap 'exit 1' HUP INT TERM
+{MAIN}printf '%s\\n' {value} > {path} || {{ echo "the kernel refuses the value: correct it" >&2; exit 1; }}
+set -f; set -- $(cat "$kernel"); set +f
+[ "$*" = {value} ] || {{ echo "the kernel stores the value as '$*': write it in that form" >&2; exit 1; }}
+""")
         if self.name.startswith("net."):  # a container has its own network
             return script
-        return _REFUSE_SHARED_KERNEL.format(path=path) + script
+        return sh(t"""\
+if [ -e /run/systemd/container ] && [ "$(stat -f -c %T {path})" = proc ]; then
+  echo "the host is a container, and shares this parameter with its machine: set it there" >&2; exit 1
+fi
+{script}""")
 
     def rewrites(self, change: Change) -> Sequence[str]:
         """Return no files: a rollback that restored only them would change the kernel at some later boot."""

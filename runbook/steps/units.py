@@ -14,7 +14,7 @@ from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 
 from runbook._util.hashing import sha256
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.change import Change, ChangePayload
 from runbook.engine.diff import Differences, unified_diff
 from runbook.engine.step import FactStateStep, FactStep, check_name, check_path
@@ -267,12 +267,12 @@ class SafePaths(FactStateStep):
         return replace(super().change(differences), payload=ChangePayload(attributes=attributes))
 
     def script(self, change: Change) -> str:
-        lines = ["set -e"]
+        lines = [Sh("set -e\n")]
         for action in change.actions:
             attribute, _, path = action.partition(" of ")
             value = change.payload.attributes.get(action)
             if attribute == "mode":
-                lines.append(f"chmod {value.zfill(5) if value else 'go-w'} {quote(path)}")
+                lines.append(sh(t"chmod {value.zfill(5) if value else 'go-w'} {path}\n"))
             else:
-                lines.append(f"chown {quote(value or 'root')} {quote(path)}")
-        return "\n".join([*lines, ""])
+                lines.append(sh(t"chown {value or 'root'} {path}\n"))
+        return Sh("").join(lines)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.hosts.executions.execution import MAIN
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.yum import QUERY, SKIPPING, Offer, OfferedPackage
@@ -17,7 +17,7 @@ _LITERAL = "--setopt=obsoletes=0"
 """Otherwise yum 3 installs the newest package that obsoletes the named one. That still replaces what it obsoletes."""
 
 # yum keeps metadata for 6 hours. `skipped` decides as `OfferedPackage` does, for the report of a failure.
-_REFRESH = rf"""
+_REFRESH = sh(rt"""
 enabled=$(LC_ALL=C timeout 45 yum clean expire-cache 2>/dev/null |
   sed -n '/^Cleaning repos:/,$ s/^\(Cleaning repos\| *\): //p')
 skipped() {{
@@ -27,11 +27,11 @@ skipped() {{
     printf '%s\n' "$usable" | grep -q "^[!*]*${{id}}[/ ].* [1-9][0-9,+]*$" || echo "$1$id"
   done
 }}
-"""
+""")
 """Expires yum's metadata, and defines the sh function `skipped PREFIX`, which prints the repositories without any."""
 
 # yum reports a hidden package like one that does not exist.
-_HIDDEN = r"""
+_HIDDEN = Sh(r"""
 hidden() {
   for f in /etc/yum.conf /etc/yum.repos.d/*.repo; do
     [ -f "$f" ] || continue
@@ -57,10 +57,10 @@ hidden() {
   done
   exit 1
 } >&2
-"""
+""")
 """Defines the sh function `hidden NAME SPEC`, which names the settings of yum that hide a package, and fails."""
 
-_FAILED = r"""
+_FAILED = Sh(r"""
 before=$(rpm -qa)
 failed() {
   echo "yum did not install $2 as planned"
@@ -70,7 +70,7 @@ failed() {
   echo "to see the versions that yum finds, run: yum --showduplicates list $1"
   hidden "$1" "$2"
 } >&2
-"""
+""")
 """Defines the sh function `failed NAME SPEC`, which reports what yum has done since, and fails."""
 
 
@@ -89,29 +89,28 @@ def is_exact(version: str) -> bool:
     return is_plain and not version.endswith((".x86_64", ".aarch64", ".i686", ".noarch"))
 
 
-def install_exactly(package: str, version: str) -> str:
+def install_exactly(package: str, version: str) -> Sh:
     """Return the sh text that installs this `version-release` of a package with its dependencies, or fails."""
-    name, spec = quote(package), quote(f"{package}-{version}")
-    yum, failed = f"yum -y {_LITERAL} {SKIPPING}", f"failed {name} {spec}"
+    spec = f"{package}-{version}"
+    yum, failed = sh(t"yum -y {_LITERAL} {SKIPPING}"), sh(t"failed {package} {spec}")
     # If a newer version is installed, `yum install` of yum 3 prints 'nothing to do' and succeeds.
-    return (
-        f"{_HIDDEN}{_REFRESH}{_FAILED}"
-        f"has() {{ rpm -q --qf '%{{VERSION}}-%{{RELEASE}}\\n' {name} | grep -qxF {quote(version)}; }}\n"
-        f"{MAIN}{yum} install {spec} || {failed}\n"
-        f"has || {yum} downgrade {spec} || {failed}\n"
-        f"has || {failed}\n"
+    return sh(
+        t"{_HIDDEN}{_REFRESH}{_FAILED}"
+        t"has() {{ rpm -q --qf '%{{VERSION}}-%{{RELEASE}}\\n' {package} | grep -qxF {version}; }}\n"
+        t"{MAIN}{yum} install {spec} || {failed}\n"
+        t"has || {yum} downgrade {spec} || {failed}\n"
+        t"has || {failed}\n"
     )
 
 
-def install_any(package: str) -> str:
+def install_any(package: str) -> Sh:
     """Return the sh text that installs the newest version of a package, or fails.
 
     No repository is skipped: it may have a newer version, and nothing would report that.
     """
-    name = quote(package)
     # Without a package of that name, `install` would take any that provides it.
-    return (
-        f"{_HIDDEN}{_REFRESH}{_FAILED}"
-        f"yum -q list {name} >/dev/null || failed {name} {name}\n"
-        f"{MAIN}yum -y {_LITERAL} install {name} || failed {name} {name}\n"
+    return sh(
+        t"{_HIDDEN}{_REFRESH}{_FAILED}"
+        t"yum -q list {package} >/dev/null || failed {package} {package}\n"
+        t"{MAIN}yum -y {_LITERAL} install {package} || failed {package} {package}\n"
     )

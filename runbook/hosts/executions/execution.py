@@ -6,7 +6,7 @@ from enum import StrEnum
 from typing import Any
 
 from runbook._util.hashing import sha256
-from runbook._util.shell_text import Sh
+from runbook._util.shell_text import Sh, sh
 
 MAIN = Sh("# the change:\n")
 """A comment that a script puts before each line that makes its change, apart from preparations and checks."""
@@ -18,9 +18,9 @@ PLANNED, SENT, RETURNED = "would_send", "sent", "returned"
 """The events of an execution."""
 
 
-def marked(script: str) -> str:
+def marked(script: str) -> Sh:
     """Return the script with the comment `MAIN` put first, unless it has one, so that `main_lines` finds its start."""
-    return script if MAIN in script else f"{MAIN}{script}"
+    return Sh(script) if MAIN in script else sh(t"{MAIN}{Sh(script)}")
 
 
 def main_lines(script: str) -> list[str]:
@@ -71,6 +71,7 @@ class Execution:
     time: str = field(default="", kw_only=True)
 
     def __post_init__(self) -> None:
+        self.text = str(self.text)  # msgspec and YAML encode no subclass, such as `Sh`
         self.key = self.key or sha256(self.text.encode(errors="replace"))[:16]
 
     @property

@@ -6,13 +6,14 @@ Sources: yum(8), yum.conf(5); runs of yum 3.4.3 (tests/payloads/yum-3.4.3).
 import re
 from dataclasses import dataclass
 
+from runbook._util.shell_text import Sh, sh
 from runbook.hosts.facts.fact import Fetched, SingleFact, Unknown
 from runbook.hosts.facts.host import TIMED_OUT
 from runbook.secrets import mask
 
-SKIPPING = "--setopt='*.skip_if_unavailable=1' --setopt=retries=1"
+SKIPPING = Sh("--setopt='*.skip_if_unavailable=1' --setopt=retries=1")
 """Otherwise one dead repository fails every command, and a silent one is waited for ten times."""
-QUERY = f"LC_ALL=C timeout 45 yum -q {SKIPPING} --setopt=timeout=10"
+QUERY = sh(t"LC_ALL=C timeout 45 yum -q {SKIPPING} --setopt=timeout=10")
 
 
 @dataclass(frozen=True)
@@ -36,10 +37,10 @@ class OfferedPackage(SingleFact[Offer]):
     program = "yum"
     # yum keeps metadata for 6 hours, and `list` ignores its age. `clean` names the enabled repositories, and `repolist`
     # those that have metadata. dnf's `clean` names none.
-    script = f"""\
+    script = sh(t"""\
 LC_ALL=C timeout 45 yum clean expire-cache 2>/dev/null; echo "status $?"
 {QUERY} list available "$1" 2>&1; echo "status $?"
-{QUERY} repolist 2>/dev/null; echo "status $?\""""
+{QUERY} repolist 2>/dev/null; echo "status $?\"""")
     seconds = 140
 
     def read(self, fetched: Fetched) -> Offer | Unknown:

@@ -3,6 +3,8 @@
 from dataclasses import dataclass
 from pathlib import Path
 
+from runbook._util.shell_text import Sh
+
 STATE_DIR = "/var/lib/runbook"
 
 
@@ -29,7 +31,7 @@ def artifact_path(sha256: str, name: str) -> str:
 
 
 # `sync FILE` needs coreutils 8.24; 8.22 syncs all disks instead (its sync.c). dd opens the file and calls fsync(2).
-FSYNC = "dd if=/dev/null conv=notrunc,fsync status=none"
+FSYNC = Sh("dd if=/dev/null conv=notrunc,fsync status=none")
 """The command that writes a file to the disk; `of=FILE` must follow.
 
 It runs before a file is renamed: otherwise the file may be empty after a power failure.
