@@ -10,6 +10,7 @@ import tarfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
+from runbook._util.shell_text import sh
 from runbook.hosts.facts.docker import LEAVE_STOPPED, DockerFact
 from runbook.hosts.facts.fact import Fetched, Missing, SingleFact, Unknown
 from runbook.hosts.facts.paths import FILE_SYSTEM, LARGEST
@@ -31,9 +32,9 @@ class ContainerFile(SingleFact[ContainerText]):
 
     program = DockerFact.program
     # `docker cp` also reads a container that is stopped, or has no `head`. It prints a tar archive.
-    script = f"""{LEAVE_STOPPED}\
+    script = sh(t"""{LEAVE_STOPPED}\
 text=$(docker exec "$1" head -v -c {LARGEST} "$2" 2>/dev/null) && {{ printf '%s\\n' "$text"; exit; }}
-docker cp -L "$1:$2" - | base64"""
+docker cp -L "$1:$2" - | base64""")
     seconds = 60
 
     def read(self, fetched: Fetched) -> ContainerText:
@@ -59,9 +60,9 @@ class EditedPaths(SingleFact[frozenset[str]]):
     paths: tuple[str, ...]
 
     program = DockerFact.program
-    script = f"""{LEAVE_STOPPED}\
+    script = sh(t"""{LEAVE_STOPPED}\
 id=$1; shift
-{{ docker diff "$id" && echo end; }} | grep -Fx -e end "$@\""""
+{{ docker diff "$id" && echo end; }} | grep -Fx -e end "$@\"""")
 
     @property
     def arguments(self) -> Sequence[str]:
@@ -85,7 +86,7 @@ class LayerChanges(SingleFact[Mapping[str, str]]):
     id: str
 
     program = DockerFact.program
-    script = f'{LEAVE_STOPPED}exec docker diff "$1"'
+    script = sh(t'{LEAVE_STOPPED}exec docker diff "$1"')
     statuses = (0, 1)
     seconds = 300
 

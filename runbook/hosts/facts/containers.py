@@ -6,6 +6,7 @@ from datetime import datetime
 from pathlib import PurePosixPath
 from typing import Any, Self
 
+from runbook._util.shell_text import sh
 from runbook.hosts.facts.docker import IF_INSTALLED, NOT_INSTALLED, DockerFact, inspected_objects
 from runbook.hosts.facts.fact import FactAnswer, Fetched, Found, Missing, SingleFact, Unknown
 from runbook.hosts.facts.host import HostFacts
@@ -14,7 +15,7 @@ from runbook.hosts.facts.paths import LARGEST
 from runbook.hosts.facts.processes import variables
 
 # `table` prints a heading, which tells a host without containers from a client that printed nothing.
-_TABLE = "'table {{.ID}}|{{.Names}}|{{.Image}}|{{.RunningFor}}|{{.Status}}|{{.Ports}}|{{.Command}}'"
+_TABLE = "table {{.ID}}|{{.Names}}|{{.Image}}|{{.RunningFor}}|{{.Status}}|{{.Ports}}|{{.Command}}"
 
 
 @dataclass(frozen=True)
@@ -34,7 +35,7 @@ class ListedContainer:
 class RunningContainers(DockerFact[tuple[ListedContainer, ...]]):
     """The containers that run, the newest first."""
 
-    script = f"{IF_INSTALLED}exec docker ps --no-trunc --format {_TABLE}"
+    script = sh(t"{IF_INSTALLED}exec docker ps --no-trunc --format {_TABLE}")
 
     @classmethod
     def parse_installed(
@@ -51,7 +52,7 @@ class RunningContainers(DockerFact[tuple[ListedContainer, ...]]):
 class AllContainers(RunningContainers):
     """The containers, also those that have ended or never ran, the newest first."""
 
-    script = f"{IF_INSTALLED}exec docker ps -a --no-trunc --format {_TABLE}"
+    script = sh(t"{IF_INSTALLED}exec docker ps -a --no-trunc --format {_TABLE}")
 
 
 def _parse_container_row(row: str) -> ListedContainer:
@@ -175,7 +176,7 @@ class InspectedContainer(DockerFact[ContainerDetails]):
 
     id: str
 
-    script = f'{IF_INSTALLED}exec docker inspect --type container "$@"'
+    script = sh(t'{IF_INSTALLED}exec docker inspect --type container "$@"')
 
     @classmethod
     def parse_installed(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[ContainerDetails]]:
@@ -186,7 +187,7 @@ class InspectedContainer(DockerFact[ContainerDetails]):
 class DockerVolumes(DockerFact[Mapping[str, str]]):
     """The driver of each volume by its name, whether or not a container mounts it. That of a local one is empty."""
 
-    script = f"{IF_INSTALLED}exec docker volume ls"  # clients before 1.13 lack --format
+    script = sh(t"{IF_INSTALLED}exec docker volume ls")  # clients before 1.13 lack --format
 
     @classmethod
     def parse_installed(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[Mapping[str, str]]]:
@@ -236,8 +237,8 @@ class ContainerLog(SingleFact[LogLines]):
     timestamps: bool = False
 
     program = DockerFact.program
-    script = f"""{IF_INSTALLED}\
-{{ docker logs "$@" 2>&1; printf '\\nstatus %s\\n' "$?"; }} | tail -c {LARGEST}"""
+    script = sh(t"""{IF_INSTALLED}\
+{{ docker logs "$@" 2>&1; printf '\\nstatus %s\\n' "$?"; }} | tail -c {LARGEST}""")
 
     @property
     def arguments(self) -> Sequence[str]:
@@ -271,9 +272,9 @@ class ContainerMatches(ContainerLog):
     ignored: str = field(default="^$", kw_only=True)
 
     # A line without a time is the status, or an error of the client.
-    script = f"""{IF_INSTALLED}\
+    script = sh(t"""{IF_INSTALLED}\
 {{ docker logs --timestamps --since "$2" "$1" 2>&1; printf '\\nstatus %s\\n' "$?"; }} |
-  grep -aE -e "$4" -e '^[^0-9]' | grep -avE -e "$5" | tail -n "$(($3 + 1))\""""
+  grep -aE -e "$4" -e '^[^0-9]' | grep -avE -e "$5" | tail -n "$(($3 + 1))\"""")
     seconds = 60
 
     @property

@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Self
 
+from runbook._util.shell_text import Sh, sh
 from runbook.hosts.facts.daemons import ProcessSearch
 from runbook.hosts.facts.fact import AnyFact, Fact, FactAnswer, Fetched, Found, Missing, Unknown
 from runbook.hosts.facts.files import text_of
@@ -22,15 +23,15 @@ from runbook.site.roles import ROLES
 
 NOT_INSTALLED = "no docker"
 
-LEAVE_STOPPED = """\
+LEAVE_STOPPED = Sh("""\
 case $(systemctl is-active docker.socket docker.service 2>/dev/null) in
   (active?active|active?activating|active?reloading) ;;
   (active*) export DOCKER_HOST=unix:///run/docker-is-stopped;;
 esac
-"""
+""")
 """The sh text after which no client starts a stopped Docker, as one does that connects to a socket of systemd."""
 
-IF_INSTALLED = f"command -v docker >/dev/null || {{ echo {NOT_INSTALLED}; exit; }}\n{LEAVE_STOPPED}"
+IF_INSTALLED = sh(t"command -v docker >/dev/null || {{ echo {Sh(NOT_INSTALLED)}; exit; }}\n{LEAVE_STOPPED}")
 
 
 UNIT = "docker"
@@ -133,7 +134,7 @@ class DockerReport:
 class DockerInfo(DockerFact[DockerReport]):
     """The report of the running daemon."""
 
-    script = f"{IF_INSTALLED}exec docker info"  # clients before 1.13 lack --format
+    script = sh(t"{IF_INSTALLED}exec docker info")  # clients before 1.13 lack --format
     seconds = 60
 
     @classmethod
@@ -154,7 +155,7 @@ class DockerInfo(DockerFact[DockerReport]):
 class DaemonHelp(DockerFact[str]):
     """The options of the installed daemon, as its `--help` prints them."""
 
-    script = f"{IF_INSTALLED}command -v dockerd >/dev/null && exec dockerd --help\nexec docker daemon --help"
+    script = sh(t"{IF_INSTALLED}command -v dockerd >/dev/null && exec dockerd --help\nexec docker daemon --help")
 
     @classmethod
     def parse_installed(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[str]]:

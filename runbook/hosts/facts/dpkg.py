@@ -5,23 +5,24 @@ Sources: dpkg-query(1), dpkg(1); answers of dpkg 1.21 (tests/payloads/dpkg-1.21/
 
 import re
 
+from runbook._util.shell_text import Sh, sh
 from runbook.hosts.facts.fact import FactUnknown, Fetched, Missing, Unknown
 
-CHOOSE_MANAGER = """\
+CHOOSE_MANAGER = Sh("""\
 manager=none
 ! command -v dpkg-query >/dev/null || manager=dpkg
 if rpm=$(command -v rpm); then
   if [ $manager = none ] || command -v yum >/dev/null || ! dpkg-query -S "$rpm" >/dev/null 2>&1; then manager=rpm; fi
 fi
-"""
+""")
 """Sets `manager` to rpm, dpkg or none. Debian offers rpm as a mere tool, which calls every package "not installed"."""
 
 # Without its database dpkg knows no package, and reports no error. So each answer begins with the state of dpkg itself.
-_BEGIN = """\
+_BEGIN = Sh("""\
 if [ $manager = none ]; then echo 'the host has neither rpm nor dpkg' >&2; exit 127; fi
 if [ $manager = dpkg ]; then
   export LC_ALL=C; echo 'manager dpkg'; dpkg-query -W -f '${Status}\\n' dpkg || exit
-"""
+""")
 
 INSTALLED = """\
   dpkg-query -W -f 'package ${Package} ${Status} ${Version}\\n' "$@"; status=$?
@@ -34,9 +35,9 @@ OWNER = """\
   if [ "$(readlink -m "$other")" = "$(readlink -m "$1")" ]; then exec dpkg-query -S "$1" "$other"; fi
   exec dpkg-query -S "$1\""""
 
-_STATE = """  dpkg-query -W -f 'package ${Package} ${Status} ${Version}\\n' "$1" || exit\n"""
-FILES = f'{_STATE}  exec dpkg-query -L "$1"'
-CHANGES = f'{_STATE}  dpkg --verify "$1"; echo "verified $?"; exit'
+_STATE = Sh("""  dpkg-query -W -f 'package ${Package} ${Status} ${Version}\\n' "$1" || exit\n""")
+FILES = sh(t'{_STATE}  exec dpkg-query -L "$1"')
+CHANGES = sh(t'{_STATE}  dpkg --verify "$1"; echo "verified $?"; exit')
 
 DOCUMENTS = ("/usr/share/doc/", "/usr/share/man/", "/usr/share/info/", "/usr/share/locale/", "/usr/share/lintian/")
 """dpkg does not mark documentation. Small systems leave it out (`path-exclude`), and `--verify` then misses it."""
@@ -45,12 +46,12 @@ _ABSENT = ("not-installed", "config-files")
 """The states of a package whose programs are not on the disk. In `half-installed`, some may be."""
 
 
-def either(dpkg: str, rpm: str) -> str:
+def either(dpkg: str, rpm: str) -> Sh:
     """Return a script that runs the sh text `dpkg` on a host that dpkg manages, and the text `rpm` on others.
 
     The text `dpkg` must end with an exit.
     """
-    return f"{CHOOSE_MANAGER}{_BEGIN}{dpkg}\nfi\n{rpm}"
+    return sh(t"{CHOOSE_MANAGER}{_BEGIN}{Sh(dpkg)}\nfi\n{Sh(rpm)}")
 
 
 def has_answered(fetched: Fetched) -> bool:

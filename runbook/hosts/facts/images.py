@@ -4,8 +4,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Self
 
+from runbook._util.shell_text import sh
 from runbook.hosts.facts.docker import IF_INSTALLED, DockerFact, inspected_objects
 from runbook.hosts.facts.fact import FactAnswer, Fetched, Found
+
+# `table` prints a heading, which tells a host without images from a client that printed nothing.
+_TABLE = "table {{.ID}}|{{.Repository}}:{{.Tag}}|{{.Digest}}|{{.Size}}|{{.CreatedSince}}"
 
 
 @dataclass(frozen=True)
@@ -36,7 +40,7 @@ class InspectedImage(DockerFact[ImageDetails]):
 
     id: str
 
-    script = f'{IF_INSTALLED}exec docker inspect --type image "$@"'
+    script = sh(t'{IF_INSTALLED}exec docker inspect --type image "$@"')
 
     @classmethod
     def parse_installed(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[ImageDetails]]:
@@ -58,11 +62,7 @@ class ListedImage:
 class ListedImages(DockerFact[tuple[ListedImage, ...]]):
     """The images, once for each tag. Before 1.13, an image with a digest has a further row without the tag."""
 
-    # `table` prints a heading, which tells a host without images from a client that printed nothing.
-    script = (
-        f"{IF_INSTALLED}exec docker images --no-trunc --digests --format "
-        "'table {{.ID}}|{{.Repository}}:{{.Tag}}|{{.Digest}}|{{.Size}}|{{.CreatedSince}}'"
-    )
+    script = sh(t"{IF_INSTALLED}exec docker images --no-trunc --digests --format {_TABLE}")
     seconds = 60
 
     @classmethod

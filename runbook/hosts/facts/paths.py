@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal, Self
 
+from runbook._util.shell_text import Sh, sh
 from runbook.hosts.facts.fact import FactAnswer, FactUnknown, Fetched, Found, Missing, Unknown
 
 LARGEST = 256 * 1024
@@ -21,24 +22,24 @@ FILE_SYSTEM = "the file system"
 LAST = "/proc/uptime"
 """The file that a script prints last. Without it, an empty output would pass for empty files."""
 
-GREP = "grep -azHZ -e ''"
+GREP = Sh("grep -azHZ -e ''")
 
 _GONE = ("No such file or directory", "Not a directory", "No such process")
 _KINDS: Mapping[str, Kind] = {"f": "file", "d": "directory", "l": "link"}
-_STATUS = r"-printf 'status\0%y:%m:%u:%g:%U:%G:%s:%T@:%C@:%D:%i:%p\0'"
+_STATUS = Sh(r"-printf 'status\0%y:%m:%u:%g:%U:%G:%s:%T@:%C@:%D:%i:%p\0'")
 _LINKS = {
-    "-L": r"\( -xtype l -printf 'link\0%p\0target\0\0' -o -true \)",
-    "-P": r"\( -type l -printf 'link\0%p\0target\0%l\0' -o -true \)",
+    "-L": Sh(r"\( -xtype l -printf 'link\0%p\0target\0\0' -o -true \)"),
+    "-P": Sh(r"\( -type l -printf 'link\0%p\0target\0%l\0' -o -true \)"),
 }
 
 Kind = Literal["file", "directory", "link", "other"]
 
 
-def find_script(links: str, depth: int, *, content: bool) -> str:
+def find_script(links: str, depth: int, *, content: bool) -> Sh:
     """Return the script for `FoundPaths`. `links` is `-L` to follow symbolic links, or `-P`."""
-    find = f'find {links} "$@" {LAST} -maxdepth {depth} {_STATUS} {_LINKS[links]}'
-    files = f"-type f -size -{LARGEST // 1024 + 1}k" if content else f"-path {LAST}"
-    return f"{find} {files} -exec {GREP} {{}} + | base64"
+    find = sh(t'find {links} "$@" {LAST} -maxdepth {depth} {_STATUS} {_LINKS[links]}')
+    files = sh(t"-type f -size -{LARGEST // 1024 + 1}k") if content else sh(t"-path {LAST}")
+    return sh(t"{find} {files} -exec {GREP} {{}} + | base64")
 
 
 @dataclass(frozen=True)

@@ -5,6 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Self
 
+from runbook._util.shell_text import Sh, sh
 from runbook.hosts.facts.fact import Fact, FactAnswer, FactUnknown, Fetched, Found, Missing, SingleFact, Unknown
 from runbook.hosts.facts.paths import GREP, LAST, FoundPaths, find_script
 
@@ -52,8 +53,8 @@ class ProcessTable:
         return [child.pid for child in self.processes.values() if child.parent == pid]
 
 
-def _build_proc_script(name: str) -> str:
-    return f"{GREP} /proc/[0-9]*/{name} {LAST} | base64"
+def _build_proc_script(name: str) -> Sh:
+    return sh(t"{GREP} /proc/[0-9]*/{name} {LAST} | base64")
 
 
 def _parse_by_pid(fetched: Fetched) -> dict[int, list[str]]:
@@ -193,7 +194,7 @@ class Process(Fact[ProcessDetails]):
     pid: int
 
     program = _PROC
-    script = f'set -- {" ".join(f"/proc/self/{name}" for name in _PLACES)} "$@"\n{find_script("-P", 0, content=True)}'
+    script = sh(t'set -- {[f"/proc/self/{name}" for name in _PLACES]} "$@"\n{find_script("-P", 0, content=True)}')
 
     @property
     def arguments(self) -> Sequence[str]:

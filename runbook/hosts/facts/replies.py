@@ -6,6 +6,7 @@ as an answer. Hosts need no curl: bash opens the connection through /dev/tcp. So
 
 from dataclasses import dataclass
 
+from runbook._util.shell_text import sh
 from runbook.hosts.facts.fact import Fetched, SingleFact
 
 WAIT = 3
@@ -41,14 +42,14 @@ class HttpReply(SingleFact[Reply]):
 
     program = "bash for a connection"
     # bash's own printf writes line by line. A TLS server closes after the first, and the next would end with SIGPIPE.
-    script = rf"""
+    script = sh(rt"""
 request='echo began; exec 2>&1; exec 3<>"/dev/tcp/$0/$1" || exit
 env printf "GET %s HTTP/1.0\r\nHost: %s\r\n\r\n" "$2" "$0" >&3 || exit
 IFS= read -r line <&3; printf "line %s\n" "$line"'
 pid=$4; set -- bash -c "$request" "$1" "$2" "$3"
 [ "$pid" = 0 ] || set -- nsenter -t "$pid" -n "$@"
 timeout {WAIT} "$@"; echo "status $?"
-"""
+""")
 
     def read(self, fetched: Fetched) -> Reply:
         """Return the first line of the server's reply, or why there was none."""

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Self
 
+from runbook._util.shell_text import sh
 from runbook.errors import StepFailed
 from runbook.hosts.facts.dpkg import CHOOSE_MANAGER
 from runbook.hosts.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact, Unknown
@@ -42,12 +43,12 @@ class Platform(SingleFact[HostPlatform]):
 
     program = "the host for its system"
     # /run/systemd/system is the test of sd_booted(3). A host with another init may have systemctl too.
-    script = f"""{CHOOSE_MANAGER}init=systemd
+    script = sh(t"""{CHOOSE_MANAGER}init=systemd
 if ! command -v systemctl >/dev/null; then init=other
 elif [ ! -d /run/systemd/system ]; then
-  ! LC_ALL=C systemctl show-environment 2>&1 | grep -qE '{NO_MANAGER}' || init=other
+  ! LC_ALL=C systemctl show-environment 2>&1 | grep -qE {NO_MANAGER} || init=other
 fi
-echo "$manager $init"; [ ! -e /etc/os-release ] || exec cat /etc/os-release"""
+echo "$manager $init"; [ ! -e /etc/os-release ] || exec cat /etc/os-release""")
 
     def read(self, fetched: Fetched) -> HostPlatform:
         manager, init = re.findall(r"\A(rpm|dpkg|none) (systemd|other)\n", fetched.out)[0]

@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Self
 
+from runbook._util.shell_text import Sh, sh
 from runbook.hosts.facts.fact import Fact, FactAnswer, Fetched, Found, Missing, SingleFact, Unknown
 from runbook.hosts.facts.lines import facts
 
@@ -16,11 +17,11 @@ NO_MANAGER = "not been booted with systemd|Failed to get D-Bus connection|Failed
 """A pattern for what systemctl prints if another init runs."""
 
 
-def _build_systemctl_script(arguments: str) -> str:
+def _build_systemctl_script(arguments: Sh) -> Sh:
     """Return a script that runs systemctl, and prints `none` or `unbooted` on a host without systemd."""
-    return (
-        "command -v systemctl >/dev/null || { echo none; exit; }\n"
-        f"systemctl {arguments} || {{ status=$?; [ -d /run/systemd/system ] || echo unbooted; exit $status; }}"
+    return sh(
+        t"command -v systemctl >/dev/null || {{ echo none; exit; }}\n"
+        t"systemctl {arguments} || {{ status=$?; [ -d /run/systemd/system ] || echo unbooted; exit $status; }}"
     )
 
 
@@ -72,7 +73,7 @@ class Unit(Fact[UnitState]):
 
     program = _SYSTEMD
     # No property is named: 219-78 gives up at one that a unit lacks, such as the MainPID of a timer.
-    script = _build_systemctl_script('show -- "$@"')
+    script = _build_systemctl_script(Sh('show -- "$@"'))
 
     @classmethod
     def parse(cls, asked: Sequence[Self], fetched: Fetched) -> Mapping[Self, FactAnswer[UnitState]]:
@@ -126,7 +127,7 @@ class ManagerEnvironment(SingleFact[Mapping[str, str]]):
     """The variables that systemd passes to every unit; PATH is always among them. There are none without systemd."""
 
     program = _SYSTEMD
-    script = _build_systemctl_script("show-environment")
+    script = _build_systemctl_script(Sh("show-environment"))
     statuses = (0, 1)
 
     def read(self, fetched: Fetched) -> Mapping[str, str] | Unknown:

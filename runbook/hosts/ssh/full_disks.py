@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, quote, sh
 from runbook._util.wording import size
 from runbook.errors import BecomeFailed, HostDiskFull, HostUnreachable, RunbookError, ServiceError, StepFailed
 from runbook.hosts.ssh.session import SshSession
@@ -31,12 +31,6 @@ _OWN_FILE_SYSTEM = "If that disk has room: with devicemapper, a container has on
 _TIMEOUT = 15.0
 _PATH = re.compile(r"(?<![\w./])/(?!(?:bin|dev|proc|sbin|usr/s?bin)/)\w[\w.+@/-]*")
 """An absolute path in a message, unless it is that of a program or a device."""
-_MEASURE = """\
-for path in {paths}; do
-  while [ ! -d "$path" ]; do path=$(dirname "$path"); done
-  stat -f -c '%S %b %a %c %d %n' "$path"
-done
-"""
 
 
 @dataclass(frozen=True)
@@ -56,9 +50,14 @@ class _Room:
         return f"{self.directory} ({'no inode' if self.lacks_inodes else size(self.free)} free now)"
 
 
-def measure_script(paths: Sequence[str]) -> str:
+def measure_script(paths: Sequence[str]) -> Sh:
     """Return the sh text that measures the file system of each path, or of its nearest parent that is a directory."""
-    return _MEASURE.format(paths=" ".join(map(quote, paths)))
+    return sh(t"""\
+for path in {list(paths)}; do
+  while [ ! -d "$path" ]; do path=$(dirname "$path"); done
+  stat -f -c '%S %b %a %c %d %n' "$path"
+done
+""")
 
 
 def require_room(session: SshSession, directories: Sequence[str], cause: str) -> None:

@@ -11,10 +11,12 @@ from contextlib import contextmanager
 from types import TracebackType
 from typing import Self
 
+from runbook._util.shell_text import Sh
+
 BEAT = "\x16"
 """The sign of progress: SYN of ASCII. One byte cannot be split, and may be written in the middle of a line."""
 
-BEATING = r"""
+BEATING = Sh(r"""
 beat() { printf '\026' >&2; }
 while_growing() {
   patience=$1 growing=$2; shift 2
@@ -37,7 +39,7 @@ while_printing() {
   cat "$printed"; rm -f "$printed"
   return "$ended"
 }
-"""
+""")
 """Defines three sh functions.
 
 - `beat` sends a sign of progress.

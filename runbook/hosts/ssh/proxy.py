@@ -8,6 +8,7 @@ import tempfile
 import threading
 from contextlib import suppress
 
+from runbook._util.shell_text import Sh, sh
 from runbook.secrets import mask
 from runbook.site.ssh_config import shell
 from runbook.site.ssh_route import ProxyCommand
@@ -33,7 +34,7 @@ class ProxySocket(socket.socket):
             try:
                 # In a session of its own, Ctrl-C does not cut the connections that a rollout needs to clean up.
                 self._process = subprocess.Popen(
-                    [shell(), "-c", f"exec {proxy.command}"],
+                    [shell(), "-c", sh(t"exec {Sh(proxy.command)}")],
                     stdin=theirs.fileno(),
                     stdout=theirs.fileno(),
                     stderr=self._errors,

@@ -17,7 +17,7 @@ from dataclasses import dataclass, replace
 import paramiko
 
 from runbook._util.concurrency import run_concurrently
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.errors import HostUnreachable, StepFailed
 from runbook.events import emit_progress
 from runbook.hosts.ssh.heartbeat import BEATING
@@ -36,38 +36,14 @@ REVOKE_TIMEOUT = 30.0
 """Seconds for the removal of a key, which is also attempted after a copy that failed."""
 
 _COMMENT = "runbook-relay"
+_OWN_LINE = f" {_COMMENT}$"
 _RESTRICTIONS = "no-port-forwarding,no-agent-forwarding,no-X11-forwarding,no-pty,no-user-rc"
 
-REVOKE = f"""\
+REVOKE = sh(t"""\
 keys=$HOME/.ssh/authorized_keys
-if grep -qs ' {_COMMENT}$' "$keys"; then sed -i --follow-symlinks '/ {_COMMENT}$/d' "$keys"; fi
-"""
+if grep -qs {_OWN_LINE} "$keys"; then sed -i --follow-symlinks {f"/{_OWN_LINE}/d"} "$keys"; fi
+""")
 """The sh text that removes the keys of relays, including those that a killed rollout left."""
-
-# sed replaces the file by a rename, so a full disk cannot leave half a line in it.
-_GRANT = """\
-sed -i --follow-symlinks {append} "$HOME/.ssh/authorized_keys"
-"""
-
-_FETCH = """\
-set -e
-umask 077
-mkdir -p "$HOME/{cache}"; cd "$HOME/{cache}"
-work=$(mktemp -d relay.XXXXXX)
-trap 'rm -rf "$work"' EXIT
-trap 'exit 1' HUP INT TERM PIPE
-base64 -d > "$work/key" {key}
-base64 -d > "$work/known_hosts" {known_hosts}
-while_growing {seconds} "$work/file" \\
-  ssh -T -F /dev/null -i "$work/key" -o IdentitiesOnly=yes -o BatchMode=yes -o LogLevel=ERROR \\
-  -o StrictHostKeyChecking=yes -o "UserKnownHostsFile=$work/known_hosts" -o GlobalKnownHostsFile=/dev/null \\
-  -o CheckHostIP=no -o ConnectTimeout=10 -o ServerAliveInterval=10 -c aes128-gcm@openssh.com,aes128-ctr,aes256-ctr \\
-  -p {port} -l {user} {address} :
-size=$(stat -c %s "$work/file")
-[ "$size" = {size} ] || {{ echo "received $size bytes, expected {size}" >&2; exit 1; }}
-mv -f "$work/file" {sha256}
-echo "$PWD/{sha256}"
-"""
 
 
 @dataclass(frozen=True)
@@ -112,15 +88,17 @@ def relay(
     return deliveries
 
 
-def granting(upload: Upload, key: paramiko.PKey) -> str:
+def granting(upload: Upload, key: paramiko.PKey) -> Sh:
     """Return the sh text that lets the owner of `key` read the uploaded file, and do nothing else."""
     line = f'command="cat {CACHE}/{upload.sha256}",{_RESTRICTIONS} {key.get_name()} {key.get_base64()} {_COMMENT}'
-    return _GRANT.format(append=quote(f"$a {line}"))
+    append = f"$a {line}"
+    # sed replaces the file by a rename, so a full disk cannot leave half a line in it.
+    return sh(t'sed -i --follow-symlinks {append} "$HOME/.ssh/authorized_keys"\n')
 
 
 def fetching(
     sha256: str, size: int, sender: Login, host_keys: Sequence[paramiko.PKey], key: paramiko.PKey, seconds: int
-) -> str:
+) -> Sh:
     """Return the sh text that fetches a file of `size` bytes with `key`, and prints its path.
 
     The copy is ended after `seconds` in which nothing arrived.
@@ -128,17 +106,25 @@ def fetching(
     private = io.StringIO()
     key.write_private_key(private)
     known_hosts = "".join(f"* {host_key.get_name()} {host_key.get_base64()}\n" for host_key in host_keys)
-    return BEATING + _FETCH.format(
-        cache=CACHE,
-        key=heredoc(private.getvalue().encode()),
-        known_hosts=heredoc(known_hosts.encode()),
-        seconds=seconds,
-        port=sender.port,
-        user=quote(sender.user),
-        address=quote(sender.address),
-        size=size,
-        sha256=sha256,
-    )
+    return sh(t"""\
+{BEATING}set -e
+umask 077
+mkdir -p "$HOME/{CACHE}"; cd "$HOME/{CACHE}"
+work=$(mktemp -d relay.XXXXXX)
+trap 'rm -rf "$work"' EXIT
+trap 'exit 1' HUP INT TERM PIPE
+base64 -d > "$work/key" {heredoc(private.getvalue().encode())}
+base64 -d > "$work/known_hosts" {heredoc(known_hosts.encode())}
+while_growing {seconds} "$work/file" \\
+  ssh -T -F /dev/null -i "$work/key" -o IdentitiesOnly=yes -o BatchMode=yes -o LogLevel=ERROR \\
+  -o StrictHostKeyChecking=yes -o "UserKnownHostsFile=$work/known_hosts" -o GlobalKnownHostsFile=/dev/null \\
+  -o CheckHostIP=no -o ConnectTimeout=10 -o ServerAliveInterval=10 -c aes128-gcm@openssh.com,aes128-ctr,aes256-ctr \\
+  -p {sender.port} -l {sender.user} {sender.address} :
+size=$(stat -c %s "$work/file")
+[ "$size" = {size} ] || {{ echo "received $size bytes, expected {size}" >&2; exit 1; }}
+mv -f "$work/file" {sha256}
+echo "$PWD/{sha256}"
+""")
 
 
 def _copy_between_hosts(upload: Upload, sender: SshSession, receiver: SshSession, patience: float) -> Delivery:

@@ -24,7 +24,7 @@ import paramiko
 lazy import fabric
 lazy import tenacity
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook._util.wording import plural
 from runbook.errors import (
     BecomeFailed,
@@ -62,23 +62,23 @@ After that the output counts as complete, even if its end has not arrived.
 SLOWEST_SHELL = 5.0
 """Seconds within which a kept shell must begin a script. A ForceCommand may wait for the end of its input instead."""
 
-# A script whose connection broke, or whose deadline passed, may still run when the next one starts. Scripts that change
-# something therefore wait for each other, with a lock that is released when the process that holds it ends.
-_EXCLUSIVE = """\
-mkdir -p {state} && exec 9>>{lock} || exit 1
-flock -w {seconds} 9 || {{ echo "process $(cat {lock}) holds {lock}" >&2; exit {busy}; }}
-echo $$ >{lock}
-"""
 BUSY = 98
 """The exit status of a script that did not get the lock in time."""
 
 
-def exclusive_prologue(seconds: int) -> str:
+def exclusive_prologue(seconds: int) -> Sh:
     """Return the sh text that waits until no other exclusive script runs on the host.
 
     After `seconds` without the lock, the script exits with status BUSY.
     """
-    return _EXCLUSIVE.format(state=state_path(), lock=state_path("lock"), seconds=seconds, busy=BUSY)
+    lock = state_path("lock")
+    # A script whose connection broke, or whose deadline passed, may still run when the next one starts. Scripts that
+    # change something therefore wait for each other, with a lock that is released when the process that holds it ends.
+    return sh(t"""\
+mkdir -p {state_path()} && exec 9>>{lock} || exit 1
+flock -w {seconds} 9 || {{ echo "process $(cat {lock}) holds {lock}" >&2; exit {BUSY}; }}
+echo $$ >{lock}
+""")
 
 
 class _Interrupted(RunbookError):
@@ -534,7 +534,7 @@ class SshSession:
         `MaxSessions 1`: it then ends with its channel.
         """
         with suppress(*channels.BROKEN), self._transport.open_session(timeout=CONNECT_TIMEOUT) as channel:
-            channel.exec_command(f"kill -9 {pid}")
+            channel.exec_command(sh(t"kill -9 {pid}"))
             return channel.recv_exit_status() == 0
         return False
 
@@ -616,7 +616,7 @@ class SshSession:
 
     def _compute_sha256(self, path: str, deadline: float) -> str:
         """Return the SHA-256 of a file on the host, in hex; empty if the file cannot be read."""
-        piece = Piece("0", f"sha256sum < {quote(path)}", subject="check an upload", awaited="the checksum of an upload")
+        piece = Piece("0", sh(t"sha256sum < {path}"), subject="check an upload", awaited="the checksum of an upload")
         frame = self.execute([piece], deadline).frames["0"]
         return frame.out.partition(" ")[0]
 

@@ -23,65 +23,26 @@ import secrets
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
-from runbook._util.shell_text import Sh
+from runbook._util.shell_text import Sh, sh
 from runbook.hosts.executions.execution import marked
 from runbook.hosts.facts.docker import LEAVE_STOPPED
 
-# Each write of a program becomes a packet, which costs both sides about as much as the work of a probe. So the end line
-# of a piece and the begin line of the next one are written together; the output of a short piece is part of the same
-# write.
-_PRELUDE = """\
-LC_ALL=C; export LC_ALL
-PATH=${{_login_path:=$PATH}}:/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin; export PATH
-umask 022
-_out=; _newline='
-'
-_mark() {{
-  if [ $# -eq 2 ]
-  then printf '%s\\n{marker} %s\\n\\n{marker} %s\\n' "$_out" "$1" "$2"
-  else printf '%s\\n{marker} %s\\n' "$_out" "$1"
-  fi
-  printf '\\n{marker} %s\\n' "$@" >&2
-  _out=
-}}
-_mark "shell $$ ${{BASH_VERSION-}}"
-_main() {{
-{prologue}
-"""
-_STREAMED_PIECE = """\
-( :
-{text}
-) </dev/null 9>&-
-_status=$?
-"""
-# The text of the piece is in a function, outside `$( )`, because old shells can misparse what is inside `$( )`.
-_BUFFERED_PIECE = """\
-_piece() {{ :
-{text}
-}}
-_out=$( _piece </dev/null 9>&- )
-_status=$?
-_out=${{_out:+$_out$_newline}}
-"""
-_STOP_ON_FAILURE = """\
-[ $_status -eq 0 ] || {{ _mark "end {key} $_status" done; return 0; }}
-"""
-EXIT = "exit 0\n"
+EXIT = Sh("exit 0\n")
 """The last line of a script. Without it, the shell waits for another one."""
 
 
 def heredoc(data: bytes) -> Sh:
     """Return a here-document with `data` in Base64, for `base64 -d`. So the data never appears in a process list."""
     encoded = base64.encodebytes(data).decode("ascii")
-    return Sh(f"<<'_END_'\n{encoded}_END_")  # base64 has no underscore
+    return sh(t"<<'_END_'\n{Sh(encoded)}_END_")  # base64 has no underscore
 
 
-def question(script: str) -> str:
+def question(script: str) -> Sh:
     """Return the read-only `script`, extended so that its `docker` commands do not start a stopped Docker.
 
     If systemd listens on Docker's socket, any client that connects starts Docker (systemd.socket(5)).
     """
-    return f"{LEAVE_STOPPED}{marked(script)}" if "docker" in script else script
+    return sh(t"{LEAVE_STOPPED}{marked(script)}") if "docker" in script else Sh(script)
 
 
 @dataclass(frozen=True)
@@ -150,24 +111,68 @@ class Transcript:
         return lacking
 
 
-def compose(pieces: Iterable[Piece], marker: str, prologue: str = "") -> str:
+def compose(pieces: Iterable[Piece], marker: str, prologue: str = "") -> Sh:
     """Return the script that runs `pieces` one after the other, each in a subshell without standard input.
 
     `marker` is the random word that marks the frames (`new_marker`). `prologue` is sh text that runs before the pieces
     in the parent shell. If it opens descriptor 9 (a lock), that is closed for the pieces: otherwise a daemon that a
-    piece starts would keep the lock.
+    piece starts would keep the lock. The marker and the keys stand between quotes, so they must be plain words.
     """
     pieces = list(pieces)
-    marks = [f'"begin {piece.key}"' for piece in pieces] + ["done"]
-    parts = [_PRELUDE.format(marker=marker, prologue=prologue.rstrip("\n")), f"_mark {marks[0]}\n"]
+    marks = [sh(t'"begin {piece.key}"') for piece in pieces] + [Sh("done")]
+    parts = [_build_prelude(marker, prologue), sh(t"_mark {marks[0]}\n")]
     for piece, following in zip(pieces, marks[1:], strict=True):
-        parts.append(piece.setup)
-        template = _BUFFERED_PIECE if piece.short else _STREAMED_PIECE
-        parts.append(template.format(text=piece.text.rstrip("\n")))
+        parts += [Sh(piece.setup), _wrap_piece(piece)]
         if piece.must_succeed:
-            parts.append(_STOP_ON_FAILURE.format(key=piece.key))
-        parts.append(f'_mark "end {piece.key} $_status" {following}\n')
-    return "".join([*parts, "}\n_main\n", EXIT])
+            parts.append(sh(t'[ $_status -eq 0 ] || {{ _mark "end {piece.key} $_status" done; return 0; }}\n'))
+        parts.append(sh(t'_mark "end {piece.key} $_status" {following}\n'))
+    return Sh("").join([*parts, Sh("}\n_main\n"), EXIT])
+
+
+def _build_prelude(marker: str, prologue: str) -> Sh:
+    """Return the beginning of a script, up to its first piece."""
+    # Each write of a program becomes a packet, which costs both sides about as much as the work of a probe. So the end
+    # line of a piece and the begin line of the next one are written together; the output of a short piece is part of
+    # the same write.
+    return sh(t"""\
+LC_ALL=C; export LC_ALL
+PATH=${{_login_path:=$PATH}}:/usr/local/sbin:/usr/sbin:/sbin:/usr/local/bin:/usr/bin:/bin; export PATH
+umask 022
+_out=; _newline='
+'
+_mark() {{
+  if [ $# -eq 2 ]
+  then printf '%s\\n{marker} %s\\n\\n{marker} %s\\n' "$_out" "$1" "$2"
+  else printf '%s\\n{marker} %s\\n' "$_out" "$1"
+  fi
+  printf '\\n{marker} %s\\n' "$@" >&2
+  _out=
+}}
+_mark "shell $$ ${{BASH_VERSION-}}"
+_main() {{
+{Sh(prologue.rstrip("\n"))}
+""")
+
+
+def _wrap_piece(piece: Piece) -> Sh:
+    """Return the sh text that runs a piece in a subshell, and sets `$_status`."""
+    text = Sh(piece.text.rstrip("\n"))
+    if not piece.short:
+        return sh(t"""\
+( :
+{text}
+) </dev/null 9>&-
+_status=$?
+""")
+    # The text of the piece is in a function, outside `$( )`, because old shells can misparse what is inside `$( )`.
+    return sh(t"""\
+_piece() {{ :
+{text}
+}}
+_out=$( _piece </dev/null 9>&- )
+_status=$?
+_out=${{_out:+$_out$_newline}}
+""")
 
 
 def new_marker() -> str:

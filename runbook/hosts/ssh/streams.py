@@ -15,6 +15,7 @@ from typing import cast
 
 import paramiko
 
+from runbook._util.shell_text import Sh, sh
 from runbook._util.wording import duration, size
 from runbook.errors import HostTimeout, HostUnreachable, StepFailed
 from runbook.events import emit_progress
@@ -39,29 +40,11 @@ CHUNK = 1 << 20
 _KEPT = 1 << 15
 """Bytes that are kept of the beginning of a text, and of its end."""
 
-KEEP_INPUT, TAKE_INPUT = "exec 8>&0\n", "exec <&8 8<&-\n"
+KEEP_INPUT, TAKE_INPUT = Sh("exec 8>&0\n"), Sh("exec <&8 8<&-\n")
 """A piece has no standard input. The first text keeps it before the piece, and the second takes it there.
 
 `8>&0` copies the descriptor as `8<&0` does. With the latter, bash 4.2 would share the buffer of its script between
 both descriptors and free it twice, which aborts the shell or corrupts its memory (`copy_buffered_stream` in input.c).
-"""
-
-# A cut connection looks like the end of the input. So the input is sent in frames, each after a line with its size, and
-# ends with the size 0. `head -c` of coreutils reads no more than it prints.
-_WITH_INPUT = """\
-_ended=$(mktemp) || exit 1
-trap 'rm -f "$_ended"' EXIT
-input_complete() {{ [ -s "$_ended" ] || {{ echo "the input is incomplete" >&2; return 1; }}; }}
-_frames() {{
-  while read -r _size; do
-    if [ "$_size" = 0 ]; then echo yes > "$_ended"; return; fi
-    head -c "$_size" 2>/dev/null || return
-  done
-}}
-_script() {{ :
-{script}
-}}
-_frames <&8 | _script 8<&-
 """
 
 
@@ -132,7 +115,7 @@ def serving(session: SshSession, script: str, label: str, *, silence: float = SI
     block or with the connection, and cleans up. Raises what `read_stream` does.
     """
     with _Stream(session, label, 0, silence) as stream:
-        channel = stream.start(f"{TAKE_INPUT}{script}", KEEP_INPUT)
+        channel = stream.start(sh(t"{TAKE_INPUT}{Sh(script)}"), KEEP_INPUT)
         is_ready = False
         while not (is_ready or stream.is_over):
             is_ready = bool(stream.receive(wait=True))
@@ -170,7 +153,7 @@ class Dialogue:
         self._printed = bytearray()
         prologue = KEEP_INPUT + (exclusive_prologue(max(1, int(silence) - 2)) if exclusive else "")
         try:
-            _protect_transfer(stream.start(f"{TAKE_INPUT}{script}", prologue))
+            _protect_transfer(stream.start(sh(t"{TAKE_INPUT}{Sh(script)}"), prologue))
             while not (stream.has_begun or stream.has_ended):
                 self._printed += stream.receive(wait=True)
         except BaseException as error:
@@ -205,9 +188,25 @@ class Dialogue:
         self._stream.close()
 
 
-def with_input(script: str) -> str:
+def with_input(script: str) -> Sh:
     """Return the sh text that runs `script` on the frames from descriptor 8."""
-    return _WITH_INPUT.format(script=script.rstrip("\n"))
+    # A cut connection looks like the end of the input. So the input is sent in frames, each after a line with its size,
+    # and ends with the size 0. `head -c` of coreutils reads no more than it prints.
+    return sh(t"""\
+_ended=$(mktemp) || exit 1
+trap 'rm -f "$_ended"' EXIT
+input_complete() {{ [ -s "$_ended" ] || {{ echo "the input is incomplete" >&2; return 1; }}; }}
+_frames() {{
+  while read -r _size; do
+    if [ "$_size" = 0 ]; then echo yes > "$_ended"; return; fi
+    head -c "$_size" 2>/dev/null || return
+  done
+}}
+_script() {{ :
+{Sh(script.rstrip("\n"))}
+}}
+_frames <&8 | _script 8<&-
+""")
 
 
 def _protect_transfer(channel: paramiko.Channel) -> None:
@@ -294,7 +293,7 @@ class _Stream:
     def start(self, script: str, prologue: str = "") -> paramiko.Channel:
         """Start the script, and return its channel. It is in braces, so the shell reads all of it and nothing more."""
         text = compose([Piece("0", script)], self._marker, BEATING + prologue)
-        self._channel = self._session.start(f"{{\n{text}}}\n", time.monotonic() + max(self._silence, _START))
+        self._channel = self._session.start(sh(t"{{\n{text}}}\n"), time.monotonic() + max(self._silence, _START))
         self._is_started = True
         self._channel.settimeout(0.2)
         self._arrival = channels.Arrival(self._channel)

@@ -4,6 +4,7 @@ import re
 
 import paramiko
 
+from runbook._util.shell_text import quote, sh
 from runbook.hosts.ssh import channels
 from runbook.hosts.ssh.login import Login
 
@@ -22,30 +23,28 @@ _MISSING = re.compile("sudo: (command )?not found")
 # session of its own: otherwise a daemon that it starts would end with the terminal. setsid runs within `sh -c`, because
 # it does not wait for its command if it leads a process group. The text is one line without single quotes: it is quoted
 # with them, and csh as a login shell accepts no newline within quotes.
-SUDO_TEXT = "; ".join(
-    (
-        "text=$1",
-        'shell="exec /bin/sh -s"',
-        "set -- -s",
-        r'[ -z "$RUNBOOK_TERMINAL" ] || { shell="setsid /bin/sh -s; exit \$?"; set -- -c "$shell"; }',
-        "message=$(LC_ALL=C sudo -n /bin/sh -c : 2>&1 </dev/null) && "
-        f'{{ read -r offer; [ -z "$offer" ] || echo {_GRANTED} >&2; exec sudo -n /bin/sh "$@"; }}',
-        'case $RUNBOOK_TERMINAL$message in ("sudo: "*"must have a tty"*) command -v script >/dev/null && '
-        "{ RUNBOOK_TERMINAL=$text SHELL=/bin/sh; export RUNBOOK_TERMINAL SHELL; exec 3>&0 4>&1 5>&2; "
-        r'status=$(script -q -c "( eval \"\$RUNBOOK_TERMINAL\" ) <&3 >&4 2>&5 3<&- 4>&- 5>&- 6>&-; echo \$? >&6" '
-        "/dev/null 6>&1 </dev/null >/dev/null 2>&1); "
-        '[ -z "$status" ] || exit "$status"; }; '
-        'echo "$message" >&2; exit 97;; esac',
-        "read -r offer",
-        'case $message in (*password*) [ -n "$offer" ] || '
-        '{ echo "sudo asks for a password, and none is configured: $message" >&2; exit 97; };; '
-        '(*) echo "$message" >&2; [ -n "$offer" ] || exit 97;; esac',
-        "LC_ALL=C; export LC_ALL",
-        rf'exec /bin/sh -c "echo {_ASKS} \$\$ >&2; read -r start && exec \"\$@\"" runbook sudo -k -S -p {_PROMPT} '
-        rf'/bin/sh -c "echo {_GRANTED} >&2; while IFS= read -r line && [ \"\$line\" ]; do :; done; $shell"',
-    )
+SUDO_TEXT = sh(
+    t"text=$1; "
+    t'shell="exec /bin/sh -s"; '
+    t"set -- -s; "
+    rt'[ -z "$RUNBOOK_TERMINAL" ] || {{ shell="setsid /bin/sh -s; exit \$?"; set -- -c "$shell"; }}; '
+    t"message=$(LC_ALL=C sudo -n /bin/sh -c : 2>&1 </dev/null) && "
+    t'{{ read -r offer; [ -z "$offer" ] || echo {_GRANTED} >&2; exec sudo -n /bin/sh "$@"; }}; '
+    t'case $RUNBOOK_TERMINAL$message in ("sudo: "*"must have a tty"*) command -v script >/dev/null && '
+    t"{{ RUNBOOK_TERMINAL=$text SHELL=/bin/sh; export RUNBOOK_TERMINAL SHELL; exec 3>&0 4>&1 5>&2; "
+    rt'status=$(script -q -c "( eval \"\$RUNBOOK_TERMINAL\" ) <&3 >&4 2>&5 3<&- 4>&- 5>&- 6>&-; echo \$? >&6" '
+    t"/dev/null 6>&1 </dev/null >/dev/null 2>&1); "
+    t'[ -z "$status" ] || exit "$status"; }}; '
+    t'echo "$message" >&2; exit 97;; esac; '
+    t"read -r offer; "
+    t'case $message in (*password*) [ -n "$offer" ] || '
+    t'{{ echo "sudo asks for a password, and none is configured: $message" >&2; exit 97; }};; '
+    t'(*) echo "$message" >&2; [ -n "$offer" ] || exit 97;; esac; '
+    t"LC_ALL=C; export LC_ALL; "
+    rt'exec /bin/sh -c "echo {_ASKS} \$\$ >&2; read -r start && exec \"\$@\"" runbook sudo -k -S -p {_PROMPT} '
+    rt'/bin/sh -c "echo {_GRANTED} >&2; while IFS= read -r line && [ \"\$line\" ]; do :; done; $shell"'
 )
-SUDO = f"/bin/sh -c 'eval \"$1\"' runbook '{SUDO_TEXT}'"
+SUDO = sh(t"/bin/sh -c 'eval \"$1\"' runbook {quote(SUDO_TEXT)}")
 """The command that runs its standard input, after an empty line, as a script of root. `SudoPrompt` may come first."""
 SUDO_REFUSED = 97
 """The exit status of SUDO if sudo refused."""

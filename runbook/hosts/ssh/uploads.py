@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import paramiko
 
 from runbook._util.hashing import file_sha256
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.errors import StepFailed
 from runbook.events import emit_progress
 from runbook.hosts.executions.execution import MAIN
@@ -113,18 +113,18 @@ def _sha256_of_beginning(upload: Upload, size: int) -> str:
     return digest.hexdigest()
 
 
-def placing(upload: Upload, arrived: str) -> str:
+def placing(upload: Upload, arrived: str) -> Sh:
     """Return the sh text that moves an uploaded file from `arrived` to `upload.remote` if its hash is correct."""
-    return f"""\
+    return sh(t"""\
 set -e
-src={quote(arrived)}; dst={quote(upload.remote)}
+src={arrived}; dst={upload.remote}
 mkdir -p -m 700 {state_path("artifacts")}; mkdir -p "$(dirname "$dst")"
 mv -f "$src" "$dst.part"
 s=$(sha256sum < "$dst.part")
 if [ "${{s%% *}}" != {upload.sha256} ]; then
-  rm -f "$dst.part"; echo {quote(upload.local.name)} was damaged on its way: run again >&2; exit 1
+  rm -f "$dst.part"; echo {upload.local.name} was damaged on its way: run again >&2; exit 1
 fi
 chown 0:0 "$dst.part"; chmod 0644 "$dst.part"
 {FSYNC} of="$dst.part"
-{MAIN}mv -fT "$dst.part" {quote(upload.remote)}
-"""
+{MAIN}mv -fT "$dst.part" {upload.remote}
+""")

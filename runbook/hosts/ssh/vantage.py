@@ -10,7 +10,7 @@ import time
 
 import paramiko
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, quote, sh
 from runbook.errors import TunnelFailed
 from runbook.hosts.ssh import channels
 from runbook.hosts.ssh.session import CONNECT_TIMEOUT, SshSession
@@ -19,17 +19,17 @@ from runbook.secrets import mask
 
 _BEGAN, _OPEN = "runbook: connecting", "runbook: connected"
 # Only the second `cat` holds the channel's output, so that the channel ends when the server closes.
-_COPY = f"""\
-echo "{_BEGAN}"; exec 3<>"/dev/tcp/$0/$1" || exit
-echo "{_OPEN}"; exec 4>&0 2>/dev/null
+_COPY = sh(t"""\
+echo "{Sh(_BEGAN)}"; exec 3<>"/dev/tcp/$0/$1" || exit
+echo "{Sh(_OPEN)}"; exec 4>&0 2>/dev/null
 cat <&4 >&3 &
-exec cat <&3"""
+exec cat <&3""")
 
 
-def connection_script(pid: int, address: str, port: int) -> str:
+def connection_script(pid: int, address: str, port: int) -> Sh:
     """Return the sh text that copies a connection for at most a minute. With a `pid`, in that process's network."""
-    enter = f"nsenter -t {pid} -n " if pid else ""
-    return f"LC_ALL=C; export LC_ALL; exec timeout 60 {enter}bash -c {quote(_COPY)} {quote(address)} {port} 2>&1\n"
+    enter = sh(t"nsenter -t {pid} -n ") if pid else Sh("")
+    return sh(t"LC_ALL=C; export LC_ALL; exec timeout 60 {enter}bash -c {quote(_COPY)} {address} {port} 2>&1\n")
 
 
 def open_from(session: SshSession, pid: int, address: str, port: int, timeout: float) -> socket.socket:
