@@ -20,7 +20,7 @@ from typing import Self
 
 from runbook._util.concurrency import run_concurrently
 from runbook._util.paths import RECORD_VARIABLE
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import sh
 from runbook._util.wording import first, plural
 from runbook.engine import own_commands
 from runbook.engine.applying.fetching import host_facts
@@ -403,7 +403,7 @@ class Hosts:
         def content(host: HostFacts) -> str:
             file = host.value(FileText(path))
             if file is not None and file.kind == "file" and file.content is None:  # too large for a fact, or growing
-                return self.only(host.name).run_checked(f"cat -- {quote(path)}")[host.name]
+                return self.only(host.name).run_checked(sh(t"cat -- {path}"))[host.name]
             return text_of(host, path) or ""
 
         return self.examine_checked(content)

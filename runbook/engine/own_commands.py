@@ -68,20 +68,20 @@ def hosts_named(site: Site, names: str | Iterable[str]) -> list[str]:
 def announce(script: str, hosts: list[str]) -> None:
     """Record a warning that an operator's script may change `hosts`, and empty the fact cache. Raises RecordError."""
     require_fresh_facts()
-    text = f"a command of the operator may have changed {first(hosts, 20)}: {_abridge_script(script)}"
+    text = f"a command of the operator may have changed {first(hosts, 20)}: {_abridge(script)}"
     emit(**Note.warning(text).event(), own_command=True, runs_on=hosts)
 
 
 def foresee(script: str, hosts: list[str]) -> None:
     """Record in a plan that the apply runs an operator's script on `hosts`. Raises RecordError."""
     if hosts:
-        text = f"the apply runs a command of the operator on {first(hosts, 20)}: {_abridge_script(script)}"
+        text = f"the apply runs a command of the operator on {first(hosts, 20)}: {_abridge(script)}"
         emit(**Note.warning(text).event(), own_command=True)
 
 
 def list_failures(script: str, failures: Mapping[str, str]) -> list[StepResult]:
     """Return a result for each host on which an operator's script has failed. `failures`: how it has, by host."""
-    label = f"command `{_abridge_script(script)}`"
+    label = f"command `{_abridge(script)}`"
     return [StepResult(host, label, Status.FAILED, mask(failure)) for host, failure in failures.items()]
 
 
@@ -100,9 +100,9 @@ def tabulate(script: str, outputs: Mapping[str, tuple[int | None, str]], left_ou
         codes.append(None)
     frame = pd.DataFrame(rows, columns=["hosts", "status", "output"])
     frame["exit code"] = pd.array(codes, dtype="Int64")  # programs compare `status` with "0"
-    return Table(frame, _abridge_script(script), literal=("output",), hidden=("exit code",))
+    return Table(frame, _abridge(script), literal=("output",), hidden=("exit code",))
 
 
-def _abridge_script(script: str) -> str:
+def _abridge(script: str) -> str:
     line = "; ".join(filter(None, map(str.strip, script_text.shown(script).splitlines())))
     return line if len(line) <= NAMED else f"{line[:NAMED]}…"

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from itertools import takewhile
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, quote, sh
 from runbook._util.wording import first
 from runbook.engine.modes import Mode
 from runbook.errors import RunbookError
@@ -42,12 +42,12 @@ def host_facts(session: SshSession, mode: Mode) -> HostFacts:
     return HostFacts(partial(fetch, session, shares_shell=shares_shell), session.name, cached)
 
 
-def script_of(batch: FactBatch) -> str:
+def script_of(batch: FactBatch) -> Sh:
     """Return the sh text that runs the script of a batch with its arguments, under its time limit."""
     if isinstance(probe := batch.facts[0], Probe):
         return question(probe.text)
-    arguments = " ".join(map(quote, batch.arguments))
-    return f"exec timeout -k 2 {batch.seconds:g} sh -c {quote(batch.kind.script)} sh {arguments}\n"
+    arguments = [quote(argument) for argument in batch.arguments]  # one word each, even if it is shell text
+    return sh(t"exec timeout -k 2 {batch.seconds:g} sh -c {quote(batch.kind.script)} sh {arguments}\n")
 
 
 def _build_piece(key: str, batch: FactBatch, shares_shell: bool) -> Piece:

@@ -8,7 +8,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import sh
 from runbook.engine.applying.fetching import MAX_RECONNECTS
 from runbook.engine.applying.host_progress import HostProgress
 from runbook.engine.applying.step_run import StepRun
@@ -115,7 +115,7 @@ class ScriptRunner:
             elif word == "begin" and key.startswith("change-"):
                 emit_progress(self._find_label(key), host=self.session.name, done=ended, total=len(pieces))
 
-        backup = f"RUNBOOK_BACKUP={quote(state_path('backup', self.record))}\n"
+        backup = sh(t"RUNBOOK_BACKUP={state_path('backup', self.record)}\n")
         return self.session.execute(pieces, self._deadline, report_progress, environment=backup, exclusive=exclusive)
 
 

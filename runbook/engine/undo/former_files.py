@@ -19,7 +19,7 @@ import math
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.change import Change, ChangeUndo
 from runbook.engine.diff import lines_of, unified_diff
 from runbook.engine.step import FactStep
@@ -35,16 +35,16 @@ LARGEST_COPY = 16 * 1024 * 1024
 NO_FILE = "absent"
 _OTHER = "other"
 
-_SIGNATURE = f"""\
+_SIGNATURE = sh(t"""\
 signature() {{
   if ! [ -e "$1" ] && ! [ -L "$1" ]; then echo {NO_FILE}
   elif [ -L "$1" ] || ! [ -f "$1" ] || [ "$(stat -c %s "$1")" -gt {LARGEST_COPY} ]; then echo {_OTHER}
   else _sum=$(sha256sum < "$1") && stat -c "${{_sum%% *}} %a %u:%g" "$1"
   fi
 }}
-"""
+""")
 
-_KEEP = f"""\
+_KEEP = sh(t"""\
 note_file() {{
   _now=$(signature "$1") && echo "$_now" > "$2" || return 1
   touch -r "${{1%/*}}/" "$2" 2>/dev/null || :
@@ -54,37 +54,7 @@ keep_file() {{
   case $_now in ({NO_FILE}|{_OTHER}) return 0;; esac
   cp -p "$1" "$2/copy" && {FSYNC} of="$2/copy"
 }}
-"""
-
-# The file is staged as in steps/files.py. It gets its former time, and so does its directory unless something else has
-# changed that since: a daemon that was never restarted must not seem older than its files.
-_RESTORE = """\
-set -e
-p={path}; k={kept}; d=${{p%/*}}/
-is_ours() {{
-  [ "$(signature "$p")" = "$(cat "$k/after")" ] || {{ echo "$p was edited just now, so it stays" >&2; exit 1; }}
-}}
-dated=$(stat -c %y "$d")
-if [ "$(cat "$k/before")" = {no_file} ]; then
-  is_ours
-  {main}  rm -f {path}
-else
-  base=$k; mount=$(stat -c %m "$d")
-  [ "$(stat -c %m "$base")" = "$mount" ] || base=${{mount%/}}
-  stage=$(mktemp -d "$base/.runbook.XXXXXX")
-  trap 'rm -rf "$stage"' EXIT
-  trap 'exit 1' HUP INT TERM
-  cp -p "$k/copy" "$stage/old"
-  [ "$(signature "$stage/old")" = "$(cat "$k/before")" ] || {{ echo "$k/copy is damaged" >&2; exit 1; }}
-  if selinuxenabled 2>/dev/null; then
-    {{ chcon --reference="$p" "$stage/old" || chcon "$(matchpathcon -n "$p")" "$stage/old"; }} 2>/dev/null || :
-  fi
-  {fsync} of="$stage/old"
-  is_ours
-  {main}  mv -fT "$stage/old" {path}
-fi
-[ "$dated" != "$(stat -c %y "$k/after")" ] || touch -r "$k/before" "$d"
-"""
+""")
 
 
 @dataclass(frozen=True)
@@ -152,9 +122,9 @@ def keeping(files: Sequence[KeptFile], script: str) -> str:
     """
     if not files:
         return script
-    keep = "".join(f"keep_file {quote(file.path)} {quote(file.directory)} || exit 1\n" for file in files)
-    note = "".join(f"note_file {quote(file.path)} {quote(file.directory)}/after\n" for file in files)
-    return f"{_SIGNATURE}{_KEEP}{keep}( :\n{marked(script)}\n)\n_status=$?\n{note}exit $_status\n"
+    keep = Sh("").join(sh(t"keep_file {file.path} {file.directory} || exit 1\n") for file in files)
+    note = Sh("").join(sh(t"note_file {file.path} {file.directory}/after\n") for file in files)
+    return sh(t"{_SIGNATURE}{_KEEP}{keep}( :\n{marked(script)}\n)\n_status=$?\n{note}exit $_status\n")
 
 
 def signature(host: HostFacts, path: str) -> str:
@@ -275,8 +245,35 @@ class FormerFile(FactStep):
 
     def script(self, change: Change) -> str:
         """Return sh text that restores or removes the file. It fails if the file was edited after the change."""
-        path, kept = quote(self.kept.path), quote(self.kept.directory)
-        return _SIGNATURE + _RESTORE.format(path=path, kept=kept, no_file=NO_FILE, fsync=FSYNC, main=MAIN)
+        # The file is staged as in steps/files.py. It gets its former time, and so does its directory unless something
+        # else has changed that since: a daemon that was never restarted must not seem older than its files.
+        return sh(t"""\
+{_SIGNATURE}set -e
+p={self.kept.path}; k={self.kept.directory}; d=${{p%/*}}/
+is_ours() {{
+  [ "$(signature "$p")" = "$(cat "$k/after")" ] || {{ echo "$p was edited just now, so it stays" >&2; exit 1; }}
+}}
+dated=$(stat -c %y "$d")
+if [ "$(cat "$k/before")" = {NO_FILE} ]; then
+  is_ours
+  {MAIN}  rm -f {self.kept.path}
+else
+  base=$k; mount=$(stat -c %m "$d")
+  [ "$(stat -c %m "$base")" = "$mount" ] || base=${{mount%/}}
+  stage=$(mktemp -d "$base/.runbook.XXXXXX")
+  trap 'rm -rf "$stage"' EXIT
+  trap 'exit 1' HUP INT TERM
+  cp -p "$k/copy" "$stage/old"
+  [ "$(signature "$stage/old")" = "$(cat "$k/before")" ] || {{ echo "$k/copy is damaged" >&2; exit 1; }}
+  if selinuxenabled 2>/dev/null; then
+    {{ chcon --reference="$p" "$stage/old" || chcon "$(matchpathcon -n "$p")" "$stage/old"; }} 2>/dev/null || :
+  fi
+  {FSYNC} of="$stage/old"
+  is_ours
+  {MAIN}  mv -fT "$stage/old" {self.kept.path}
+fi
+[ "$dated" != "$(stat -c %y "$k/after")" ] || touch -r "$k/before" "$d"
+""")
 
 
 def _is_private(file_signature: str) -> bool:

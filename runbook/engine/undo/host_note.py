@@ -12,7 +12,7 @@ import stat
 from dataclasses import asdict, replace
 
 from runbook._util.decoding import from_builtins
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.undo.life_cycle import HostUndo
 from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
@@ -23,18 +23,6 @@ from runbook.hosts.ssh.state_directory import FSYNC, state_path
 FORMAT = 2
 KEY = "note"
 """The key of the script piece that writes the state file."""
-
-_WRITE = """\
-set -e
-note={note}
-mkdir -p "${{note%/*}}"
-umask 077
-rm -f "$note.new"
-base64 -d > "$note.new" {content}
-{fsync} of="$note.new"
-{set_aside}mv -fT "$note.new" "$note"
-"""
-_SET_ASIDE = 'mv -fT "$note" "$note.damaged"\n'
 
 
 class NoteDamaged(StepFailed):
@@ -117,6 +105,15 @@ def writing(state: HostUndo, *, is_damaged: bool = False) -> Piece:
     With `is_damaged`, the piece first renames the old file to `changes.json.damaged`.
     """
     content = json.dumps({"format": FORMAT, **asdict(state)}).encode()
-    set_aside = _SET_ASIDE if is_damaged else ""
-    script = _WRITE.format(note=quote(fact().path), content=heredoc(content), fsync=FSYNC, set_aside=set_aside)
+    set_aside = Sh('mv -fT "$note" "$note.damaged"\n' if is_damaged else "")
+    script = sh(t"""\
+set -e
+note={fact().path}
+mkdir -p "${{note%/*}}"
+umask 077
+rm -f "$note.new"
+base64 -d > "$note.new" {heredoc(content)}
+{FSYNC} of="$note.new"
+{set_aside}mv -fT "$note.new" "$note"
+""")
     return Piece(KEY, script, must_succeed=True, subject="write the host's state file")
