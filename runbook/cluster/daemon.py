@@ -8,6 +8,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, ClassVar
 
+from runbook._util.shell_text import sh
 from runbook.cluster.cluster import Cluster
 from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.checks import CheckOutcome
@@ -93,8 +94,8 @@ class Daemon(ABC):
     def build_signal(cls) -> tuple[str, str]:
         """Return two texts of sh: the pid of the daemon, and the command that sends it the signal `$1`."""
         unit = ROLES[cls.role].unit
-        pid = f"$(systemctl show -p MainPID {unit} | sed 's/^MainPID=//')"
-        return pid, f'systemctl kill --kill-who={cls.signalled} -s "$1" {unit}'
+        pid = sh(t"$(systemctl show -p MainPID {unit} | sed 's/^MainPID=//')")
+        return pid, sh(t'systemctl kill --kill-who={cls.signalled} -s "$1" {unit}')
 
     # a rolling change
 
