@@ -20,7 +20,7 @@ from kazoo.handlers.threading import KazooTimeoutError
 from kazoo.security import CREATOR_ALL_ACL
 
 from runbook._util.decoding import from_json
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook._util.wording import first, plural
 from runbook.engine.modes import Mode, Status
 from runbook.errors import SecretError
@@ -41,10 +41,10 @@ TAG = "runbook"
 """The tag of the lines in system logs."""
 _ZOOKEEPER = "ZooKeeper"
 _LINE = re.compile(r"record (\S+) sha256:([0-9a-f]{64})")
-LOGGED = f"""\
+LOGGED = sh(t"""\
 {{ journalctl -q -o cat --no-pager -t {TAG} 2>/dev/null; cat /var/log/messages 2>/dev/null; }} |
   grep -o 'record [^ ]* sha256:[0-9a-f]*' | tail -n {KEPT}
-"""
+""")
 
 logging.getLogger("kazoo").addHandler(logging.NullHandler())  # lost connections are reported as notes
 
@@ -278,9 +278,10 @@ def _list_changed_hosts(history: History) -> list[str]:
     return sorted({step.host for step in steps if step.status == Status.CHANGED} | unknown)
 
 
-def log_script(anchor: Anchor) -> str:
+def log_script(anchor: Anchor) -> Sh:
     """Return the sh text that writes an anchor to the system log."""
-    return f"logger -t {TAG} {quote(f'record {anchor.record} sha256:{anchor.sha256}')}"
+    line = f"record {anchor.record} sha256:{anchor.sha256}"
+    return sh(t"logger -t {TAG} {line}")
 
 
 def log(site: Site, names: Iterable[str], anchor: Anchor) -> dict[str, str]:

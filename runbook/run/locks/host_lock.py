@@ -11,7 +11,7 @@ from time import monotonic
 
 import paramiko
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.errors import HostUnreachable, LockUnavailable
 from runbook.hosts.ssh import channels
 from runbook.hosts.ssh.connection import is_silence, reason_of
@@ -27,13 +27,26 @@ GLANCE = 3.0
 ANSWER = 20.0
 """Seconds for an answer of the shell."""
 
-# Descriptor 8 makes locking the file and writing the name one act. A shell of the same holder is left from a connection
-# that broke. The wait of 2 s is for a holder that has just ended. A beat is an empty line. Any other is echoed, and
-# shows that no host has refused this holder: only then does it become the last one, which a reboot does not erase.
-# RUNBOOK_HOST_ROOT keeps hosts apart that share a file system, as those of the tests do.
-_HOLD = """\
+
+class HostHeld(Exception):
+    """Another holder has the lock of a host. `holder` is None if its name cannot be read."""
+
+    def __init__(self, holder: Holder | None) -> None:
+        super().__init__(holder)
+        self.holder = holder
+
+
+def build_script(holder: Holder, marker: str) -> Sh:
+    """Return the sh text that holds the lock. It prints `marker`, `taken` or `held`, and the last or present holder."""
+    last = state_path("last-holder").lstrip("/")
+    # Descriptor 8 makes locking the file and writing the name one act. A shell of the same holder is left from a
+    # connection that broke. The wait of 2 s is for a holder that has just ended. A beat is an empty line. Any other is
+    # echoed, and shows that no host has refused this holder: only then does it become the last one, which a reboot does
+    # not erase.
+    # RUNBOOK_HOST_ROOT keeps hosts apart that share a file system, as those of the tests do.
+    return sh(t"""\
 {{
-holder={holder} is_last='' lock=$RUNBOOK_HOST_ROOT{lock} last=$RUNBOOK_HOST_ROOT/{last}
+holder={holder.data()} is_last='' lock=$RUNBOOK_HOST_ROOT{HOST_FILE} last=$RUNBOOK_HOST_ROOT/{last}
 mkdir -p "${{last%/*}}"
 umask 077
 mkdir -p "${{lock%/*}}" && exec 8<"${{lock%/*}}" 9>>"$lock" && flock -w 15 8 || exit 1
@@ -45,7 +58,7 @@ fi
 printf '%s %s\\n' $$ "$holder" > "$lock"
 exec 8<&-
 printf '\\n%s taken %s\\n' {marker} "$(cat "$last" 2>/dev/null)"
-while line=$(exec 9>&-; timeout {silence} sh -c 'read -r line && echo "$line"'); do
+while line=$(exec 9>&-; timeout {SILENCE} sh -c 'read -r line && echo "$line"'); do
   [ -n "$line" ] || continue
   [ -n "$is_last" ] || printf '%s\\n' "$holder" > "$last"
   is_last=yes
@@ -54,21 +67,7 @@ done
 : > "$lock"
 exit 0
 }}
-"""
-
-
-class HostHeld(Exception):
-    """Another holder has the lock of a host. `holder` is None if its name cannot be read."""
-
-    def __init__(self, holder: Holder | None) -> None:
-        super().__init__(holder)
-        self.holder = holder
-
-
-def build_script(holder: Holder, marker: str) -> str:
-    """Return the sh text that holds the lock. It prints `marker`, `taken` or `held`, and the last or present holder."""
-    last = quote(state_path("last-holder").lstrip("/"))
-    return _HOLD.format(holder=quote(holder.data()), lock=HOST_FILE, last=last, marker=marker, silence=SILENCE)
+""")
 
 
 class HostLock:
