@@ -9,6 +9,7 @@ import json
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
+from runbook._util.shell_text import Sh, sh
 from runbook.site.mysql_definition import (
     ENTRYPOINT,
     PASSWORDS,
@@ -107,12 +108,12 @@ def password_variables(mysql: MySqlParameters) -> list[str]:
     return [name for name, parameter in PASSWORDS.items() if environment.get(name) and getattr(mysql, parameter)]
 
 
-def reading_command(variables: Iterable[str]) -> str:
+def reading_command(variables: Iterable[str]) -> Sh:
     """Return the beginning of a `cmd` that reads these variables from their files."""
-    return (
-        f"for name in {' '.join(variables)}; do "
-        f'if [ -r {MOUNT}/$name ]; then export "$name=$(cat {MOUNT}/$name)"; fi; unset ${{name}}_FILE; '
-        "done; "
+    return sh(
+        t"for name in {list(variables)}; do "
+        t'if [ -r {MOUNT}/$name ]; then export "$name=$(cat {MOUNT}/$name)"; fi; unset ${{name}}_FILE; '
+        t"done; "
     )
 
 
@@ -121,7 +122,8 @@ def reading_arguments(variables: Iterable[str]) -> list[str]:
 
     An update cannot replace `args` with a `cmd`.
     """
-    return ["sh", "-c", f'{reading_command(variables)}exec {ENTRYPOINT} "$@"', "sh"]
+    script = sh(t'{reading_command(variables)}exec {ENTRYPOINT} "$@"')
+    return ["sh", "-c", str(script), "sh"]
 
 
 def secrets_volume(app: str) -> dict[str, str]:
