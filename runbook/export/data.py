@@ -3,11 +3,11 @@
 The scripts run as root in a container of `fetch_image`, which has each volume at `MovedVolume.mounted_at`.
 """
 
-import shlex
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from runbook._util.shell_text import Sh, sh
 from runbook.errors import ParameterError
 from runbook.export.causes import DATA, DETAIL
 from runbook.export.decisions import FILE
@@ -46,7 +46,7 @@ echo "$1 is filled: $(find . -type f | wc -l) files"
 It reads its input to the end even if it fails: `kubectl exec` does not return while input remains unread.
 """
 
-_CHECK = """\
+_CHECK = Sh("""\
 check() {
   if [ -d "$1" ] && ! ls -A "$1" | grep -qvxF lost+found; then
     echo "$2 is empty: move its data, or decide may_be_empty" >&2
@@ -56,7 +56,7 @@ check() {
     exit 1
   fi
 }
-"""
+""")
 
 
 @dataclass
@@ -129,7 +129,8 @@ def data_volumes(app: PlannedApp) -> list[MovedVolume]:
 
 def check_script(volumes: Iterable[MovedVolume]) -> str:
     """Return the script that fails if a volume is an empty directory, or if `FILL` has not completed in it."""
-    return _CHECK + "".join(f"check {volume.mounted_at} {shlex.quote(volume.path)}\n" for volume in volumes)
+    calls = Sh("").join(sh(t"check {volume.mounted_at} {volume.path}\n") for volume in volumes)
+    return str(sh(t"{_CHECK}{calls}"))
 
 
 def note_move(app: PlannedApp, volume: MovedVolume, destination: str, commands: Sequence[str]) -> None:

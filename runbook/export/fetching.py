@@ -1,8 +1,8 @@
 """Build the script that downloads an app's URIs into its sandbox. Source: Mesos' `src/launcher/fetcher.cpp`."""
 
 import posixpath
-import shlex
 
+from runbook._util.shell_text import Sh, sh
 from runbook.export.model import SANDBOX, Executable, FetchedFile, SecretKey
 
 _COMPRESSIONS = {"z": (".tgz", ".tar.gz"), "j": (".tbz2", ".tar.bz2"), "J": (".txz", ".tar.xz")}
@@ -13,41 +13,38 @@ def fetch_script(container: Executable, owner: str) -> str:
 
     The script runs as root, and may run again. A secret URL is in its variable. Unpacked files keep their modes.
     """
-    lines = ["set -e", "umask 022", f"cd {SANDBOX}", "chmod 777 ."]  # like an emptyDir: the user may be unknown
+    # The mode is that of an emptyDir: the user may be unknown.
+    lines = [Sh("set -e"), Sh("umask 022"), sh(t"cd {SANDBOX}"), Sh("chmod 777 .")]
     for download in container.downloads:
         lines += _build_download_commands(download)
     for mount in container.mounts:
         if mount.kind == "sandbox":
-            lines.append(
-                f"[ -e {_quote_relative_path(mount.source)} ] || mkdir -p {_quote_relative_path(mount.source)}"
-            )
+            source = f"./{mount.source}"
+            lines.append(sh(t"[ -e {source} ] || mkdir -p {source}"))
     if owner:
-        lines.append(f"chown -hR {owner} .")
-    return "".join(f"{line}\n" for line in lines)
+        lines.append(sh(t"chown -hR {owner} ."))
+    return "\n".join([*lines, ""])
 
 
-def _quote_relative_path(name: str) -> str:
-    return shlex.quote(f"./{name}")
-
-
-def _build_download_commands(download: FetchedFile) -> list[str]:
+def _build_download_commands(download: FetchedFile) -> list[Sh]:
     """Return the shell commands that download one file, and unpack it or make it executable as Mesos does."""
-    file = _quote_relative_path(download.file)
+    file = f"./{download.file}"
     directory, name = posixpath.split(download.file)
-    url = f'"${download.uri.key}"' if isinstance(download.uri, SecretKey) else shlex.quote(download.uri)
-    lines = [f"mkdir -p {_quote_relative_path(directory)}"] if directory else []
+    url = sh(t'"${Sh(download.uri.key)}"') if isinstance(download.uri, SecretKey) else download.uri
+    lines = [sh(t"mkdir -p {f'./{directory}'}")] if directory else []
     # Compose fetches at each `up`, while the app may be running or reading the file.
-    lines += [f"wget -q -O .fetching {url}", f"mv -f .fetching {file}"]
+    lines += [sh(t"wget -q -O .fetching {url}"), sh(t"mv -f .fetching {file}")]
     compression = next((flag for flag, ends in _COMPRESSIONS.items() if name.endswith(ends)), "")
     if download.executable:
-        lines.append(f"chmod 755 {file}")
+        lines.append(sh(t"chmod 755 {file}"))
     elif download.extract and compression:
         # BusyBox does not always detect a compression. Mesos' tar did, even if the name was wrong.
-        lines.append(f"tar -x{compression}f {file} || tar -xf {file}")
+        lines.append(sh(t"tar -x{compression}f {file} || tar -xf {file}"))
     elif download.extract and name.endswith(".tar"):
-        lines.append(f"tar -xf {file}")
+        lines.append(sh(t"tar -xf {file}"))
     elif download.extract and name.endswith(".zip"):
-        lines.append(f"unzip -oq {file}")
+        lines.append(sh(t"unzip -oq {file}"))
     elif download.extract and name.endswith(".gz"):
-        lines.append(f"gzip -dc < {file} > {_quote_relative_path(name.removesuffix('.gz'))}")
+        unpacked = f"./{name.removesuffix('.gz')}"
+        lines.append(sh(t"gzip -dc < {file} > {unpacked}"))
     return lines

@@ -2,9 +2,9 @@
 
 import posixpath
 import re
-import shlex
 from collections.abc import Sequence
 
+from runbook._util.shell_text import Sh, sh
 from runbook.export.ledger import Cause, Cursor, Harm
 from runbook.export.model import Executable, Pieces, SecretKey
 
@@ -91,8 +91,8 @@ def _find_open_quote(text: str, position: int, quotes: list[str]) -> str | None:
 
 def _wrap_in_eval(text: Pieces) -> str:
     """Return a command that joins the original text again, and runs it."""
-    words = (f'"${piece.key}"' if isinstance(piece, SecretKey) else shlex.quote(piece) for piece in text if piece)
-    return f"eval {''.join(words)}"
+    words = (sh(t'"${Sh(piece.key)}"') if isinstance(piece, SecretKey) else piece for piece in text if piece)
+    return str(sh(t"eval {Sh('').join(words)}"))
 
 
 def _report_secret_as_code(at: Cursor) -> None:

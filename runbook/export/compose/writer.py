@@ -4,9 +4,9 @@ Source: compose-spec/compose-spec. A secret is a variable of the environment in 
 """
 
 import re
-import shlex
 from dataclasses import dataclass, field
 
+from runbook._util.shell_text import Sh, sh
 from runbook.export import differences, mentions, shell_secrets, users
 from runbook.export.causes import ADDRESS, CHECK, DETAIL, NO_EQUIVALENT
 from runbook.export.compose import data as compose_data
@@ -232,7 +232,7 @@ class ProjectBuilder:
         test = (
             shell_secrets.script(check.command, check.at)
             if check.kind == "command"
-            else _build_port_check_command(check)
+            else str(_build_port_check_command(check))
         )
         return {
             "test": ["CMD-SHELL", escaped(test)],
@@ -298,13 +298,16 @@ def _build_start_condition(app: PlannedApp) -> Json:
     return {"condition": "service_healthy" if app.workload.containers[0].health else "service_started"}
 
 
-def _build_port_check_command(check: HealthProbe) -> str:
+def _build_port_check_command(check: HealthProbe) -> Sh:
     """Return the command for a check of a port. Few images have a client for TCP, so the list of sockets is read."""
     if check.kind == "tcp":
-        return f"grep -qs ':{check.port:04X} 0*:0000 0A' /proc/net/tcp /proc/net/tcp6"
-    url = shlex.quote(f"{check.kind}://127.0.0.1:{check.port}{check.path}")
-    curl, wget = (" -k", " --no-check-certificate") if check.kind == "https" else ("", "")  # as Marathon does
-    return f"if command -v curl >/dev/null; then curl -fsS{curl} {url}; else wget -q{wget} -O - {url}; fi >/dev/null"
+        listening = f":{check.port:04X} 0*:0000 0A"
+        return sh(t"grep -qs {listening} /proc/net/tcp /proc/net/tcp6")
+    url = f"{check.kind}://127.0.0.1:{check.port}{check.path}"
+    curl, wget = map(Sh, (" -k", " --no-check-certificate") if check.kind == "https" else ("", ""))  # as Marathon does
+    return sh(
+        t"if command -v curl >/dev/null; then curl -fsS{curl} {url}; else wget -q{wget} -O - {url}; fi >/dev/null"
+    )
 
 
 def _report_instance_variables(app: PlannedApp, replicas: int) -> None:
