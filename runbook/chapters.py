@@ -6,9 +6,8 @@ A chapter's module is imported when its name is used, so that a notebook loads o
 from __future__ import annotations
 
 from collections.abc import Mapping
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
-
-from runbook._util.garbage import import_public
 
 if TYPE_CHECKING:
     from runbook.operations.app import AppOperation as AppOperation
@@ -104,7 +103,7 @@ def __getattr__(name: str) -> Any:
     """Import and return the chapter class of this name, and set `LivePanels.create`. Raises AttributeError."""
     if name not in MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    module = import_public(MODULES[name])
+    module = import_module(MODULES[name])
     from runbook.run.live.panels import LivePanels
 
     LivePanels.create = _create_embedded_panel  # the chapters of the services may not import the pages

@@ -1,9 +1,7 @@
 """Spend less time on Python's search for garbage, which takes up to a quarter of a short run."""
 
+import atexit
 import gc
-import sys
-from importlib import import_module
-from types import ModuleType
 
 from runbook._util.interactive import is_batch, is_kernel
 
@@ -13,12 +11,10 @@ def collect_rarely() -> None:
     gc.set_threshold(100_000)
 
 
-def import_public(name: str) -> ModuleType:
-    """Import a module for a notebook or a program. Only a Jupyter kernel gets another garbage collection."""
-    if name in sys.modules or not is_kernel():
-        return import_module(name)
+def tune_kernel() -> None:
+    """Let a Jupyter kernel search for garbage rarely, and in a batch not at its exit. Others stay as they are."""
+    if not is_kernel():
+        return
     collect_rarely()
-    module = import_module(name)
     if is_batch():
-        gc.freeze()  # the kernel would search these objects several times while it exits
-    return module
+        atexit.register(gc.freeze)  # it would search all objects several times

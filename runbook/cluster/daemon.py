@@ -13,8 +13,9 @@ from runbook.cluster.cluster import Cluster
 from runbook.cluster.judged_step import JudgedStep
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import DEADLINE, Hosts, Steps
+from runbook.engine.modes import Mode
 from runbook.engine.restartable import Restartable
-from runbook.engine.restarting.turns import check_each_host
+from runbook.engine.restarting.turns import Turns, check_each_host
 from runbook.engine.results import ApplyResult
 from runbook.engine.step import FactStep
 from runbook.hosts.facts import HostFacts
@@ -101,20 +102,18 @@ class Daemon(ABC):
 
     def roll_out(self, steps: Steps, name: str, deadline: float = DEADLINE) -> ApplyResult:
         """Apply steps that have their guards, one host at a time. Raises like `Hosts.rolling`."""
-        return self.hosts.rolling(
-            steps,
-            name=name,
-            deadline=deadline,
-            order=self.order,
+        members = self.hosts.members
+        turns = Turns(
+            self.order(members) if self.hosts.mode is Mode.APPLY else members,
             before=self.can_spare if self.checks_each_turn else None,
-            until=self.is_back_as_declared,
+            until=(self.is_back_as_declared,),
             all_well=self.are_back,
-            works=self.works,
+            works=(self.works,),
             patience=self.patience,
             rollback_after=self.rollback_after,
             never_ran=self.never_ran,
-            checks_all=False,
         )
+        return self.hosts.take_turns(steps, turns, name, deadline)
 
     def order(self, hosts: Sequence[HostParameters]) -> Sequence[HostParameters]:
         """Return the hosts in the order of their turns: a leader comes last."""

@@ -465,10 +465,7 @@ class Hosts:
         name: str = "",
         deadline: float = DEADLINE,
         patience: float = 60.0,
-        all_well: Callable[[Sequence[HostParameters]], CheckOutcome] | None = None,
         works: Callable[[HostParameters], CheckOutcome] | None = None,
-        rollback_after: Callable[[], float] | None = None,
-        never_ran: Callable[[], bool] | None = None,
         checks_all: bool = True,
     ) -> ApplyResult:
         """Bring the hosts to the desired state one after the other, so that a quorum is never lost.
@@ -479,13 +476,10 @@ class Hosts:
 
         order: sorts the hosts, such as followers before the leader.
         before: evaluates whether the cluster can do without a host. This must hold before the host is changed.
-        until: evaluates whether a host is healthy. all_well: does so for several hosts, if that is faster.
+        until: evaluates whether a host is healthy.
         patience: seconds within which they must hold.
         works: evaluates whether the daemon of a host does its job, with its old or its new settings (default: `until`).
             A restart is rolled back if this held before it and no longer does, or if the daemon exits.
-        rollback_after: returns the seconds after which that happens, if `patience` would be too late.
-        never_ran: returns whether the daemon is known to have never run on any host; a stopped one may have run.
-            The hosts then start together, after the gates and preconditions of all, and `until` follows.
         checks_all: whether an apply and a verify end with a check of `until` on all selected hosts, changed or not.
             Turn it off only if a check of your own follows.
 
@@ -495,21 +489,27 @@ class Hosts:
         Raises ApplyFailed, GateRefused and CheckFailed with the results of all hosts.
         """
         hosts = order(self.members) if self.mode is Mode.APPLY else self.members
-        if sorted(host.name for host in hosts) != sorted(host.name for host in self.members):
-            raise ValueError(f"`order` must return each of {', '.join(host.name for host in self.members)} once")
-        managed = self._select_for_steps(name)
-        hosts = [host for host in hosts if host.name not in self.targets.read_only]
-        runs, guards = managed._probe_and_plan(steps, name, deadline)
-        turns = Turns(hosts, (until,), before, all_well, patience, (works or until,), rollback_after, never_ran)
-        if self.mode is Mode.APPLY:
-            result = managed._apply_in_turns(steps, runs, turns.within(guards, runs), name, deadline)
-        else:
-            result = managed._conclude_prediction(runs, turns.within(guards, runs), name)
-        selected = [host for host in hosts if self.targets.include(host.name)]
+        turns = Turns(hosts, until=(until,), before=before, patience=patience, works=(works or until,))
+        result = self.take_turns(steps, turns, name, deadline)
+        selected = [host for host in self._drop_read_only(hosts) if self.targets.include(host.name)]
         if checks_all and selected and self.mode is not Mode.PLAN:
             claim = f"the hosts of {name} are healthy" if name else "the hosts are healthy"
             check(claim, partial(turns.are_well, selected), mode=self.mode, deadline=patience)
         return result
+
+    def take_turns(self, steps: Steps, turns: Turns, name: str = "", deadline: float = DEADLINE) -> ApplyResult:
+        """Do what `rolling` does, with the order and the checks of `turns`, and without a final check."""
+        if sorted(host.name for host in turns.hosts) != sorted(host.name for host in self.members):
+            raise ValueError(f"`order` must return each of {', '.join(host.name for host in self.members)} once")
+        managed = self._select_for_steps(name)
+        runs, guards = managed._probe_and_plan(steps, name, deadline)
+        guarded = replace(turns, hosts=self._drop_read_only(turns.hosts)).within(guards, runs)
+        if self.mode is Mode.APPLY:
+            return managed._apply_in_turns(steps, runs, guarded, name, deadline)
+        return managed._conclude_prediction(runs, guarded, name)
+
+    def _drop_read_only(self, hosts: Sequence[HostParameters]) -> list[HostParameters]:
+        return [host for host in hosts if host.name not in self.targets.read_only]
 
     def _probe_and_plan(
         self, steps: Steps, name: str, deadline: float, read_by: ReadBy | None = None

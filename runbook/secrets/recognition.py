@@ -4,6 +4,7 @@ is_plain_secret        a parameter file with the value is refused
 holds_secret           the value is masked, with a warning
 may_hold_secret        `adopt` does not write the value
 may_have_been_secret   a diff hides the value that a plain one replaces
+shows_secret           a step does not write the text for all users to read
 """
 
 import json
@@ -12,8 +13,8 @@ from collections.abc import Iterator, Mapping
 from functools import lru_cache
 
 from runbook.secrets import literals
-from runbook.secrets.masking import has_secret_syntax
-from runbook.secrets.redaction import SHORTEST, register
+from runbook.secrets.masking import PRIVATE_KEY, has_secret_syntax, mask_message, may_have_secret
+from runbook.secrets.redaction import SHORTEST, redact, register
 from runbook.secrets.words import has_code, is_certain_secret, is_path, is_secret_value, is_suspect
 
 _OPAQUE = re.compile(
@@ -172,3 +173,17 @@ def _parse_json_container(text: str) -> object:
 
 def _drop_path_option(option: re.Match[str]) -> str:
     return "" if is_path(option[2]) else option[0]
+
+
+def shows_secret(text: str) -> bool:
+    """Return whether the text of a file has a known value, or a secret outside of its comments.
+
+    Both the mask and the export must take it for one. Alone, each suspects lines such as `passwd: files sss`.
+
+    >>> shows_secret("[client]\\npassword = tiger\\n"), shows_secret("passwd: files sss\\n# password = x\\n")
+    (True, False)
+    """
+    if redact(text) != text or PRIVATE_KEY.search(text):
+        return True
+    lines = (line for line in text.splitlines() if may_have_secret(line) and not line.lstrip().startswith(("#", ";")))
+    return any(mask_message(line, is_note=True) != line and literals.spans(line, ()) for line in lines)

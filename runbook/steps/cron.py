@@ -36,7 +36,8 @@ class Cron(FactStep):
     """A cron job, in `/etc/cron.d/runbook-NAME`. The step fails without cron, without `user`, or without its home.
 
     schedule: the five fields of crontab(5), in the host's time zone, or a nickname such as `@daily`.
-    command: one line of sh, which every user of the host can read. `%` needs no backslash. `PATH` includes `sbin`.
+    command: one line of sh. Only root can read its file, but `ps` shows it while it runs.
+        `%` needs no backslash. `PATH` includes `sbin`.
     absent: remove the job. Only `name` is needed then.
 
     Cron also skips the jobs of a user whose password has expired. The step does not detect that.
@@ -72,7 +73,9 @@ class Cron(FactStep):
         if self.absent:
             return Absent(self.path)
         return File(
-            self.path, f"{_HEADER}{' '.join(self.schedule.split())} {self.user} {_escape_percent(self.command)}\n"
+            self.path,
+            f"{_HEADER}{' '.join(self.schedule.split())} {self.user} {_escape_percent(self.command)}\n",
+            mode="0600",
         )
 
     @property

@@ -14,6 +14,7 @@ import re
 from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from pathlib import Path
 
 from runbook._util.hashing import sha256
@@ -37,6 +38,7 @@ from runbook.hosts.facts.files import FileDigest, FileText, LinkStatus, PathStat
 from runbook.hosts.facts.paths import LARGEST, HostFile
 from runbook.hosts.ssh.shell import heredoc
 from runbook.hosts.ssh.state_directory import FSYNC, state_path
+from runbook.secrets.recognition import shows_secret
 
 CONTENT_CAP = LARGEST
 """Size limit in bytes up to which a file's content is fetched for the diff; above it, only the hash."""
@@ -85,6 +87,18 @@ def _extract_attributes(present: HostFile, desired: Mapping[str, str]) -> dict[s
         if desired[name] == number:
             current[name] = number
     return current
+
+
+class _DefaultMode(str):
+    """A mode that the author of a step has not given."""
+
+
+_USUAL_MODE = _DefaultMode("0644")
+
+
+@lru_cache(maxsize=256)  # most hosts get the same content
+def _shows_secret(content: bytes) -> bool:
+    return shows_secret(content.decode(errors="replace"))
 
 
 def _choose_attributes(host: HostFacts, step: File | Directory, present: HostFile | None) -> dict[str, str]:
@@ -227,11 +241,12 @@ class File(_FileStep):
     """A whole file that the runbook owns: content (text in UTF-8, or bytes), mode, owner and group.
 
     The content of a `secret` file is never returned from the host, shown, or backed up.
+    Such a file, and one in which a secret is recognised, needs a `mode`: by default, every user can read it.
     """
 
     path: str
     content: str | bytes = field(repr=False)
-    mode: str = "0644"
+    mode: str = _USUAL_MODE
     owner: str = "root"
     group: str = "root"
     secret: bool = False
@@ -260,6 +275,9 @@ class File(_FileStep):
         return super().needed_facts
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        if self.mode is _USUAL_MODE and (self.secret or _shows_secret(self._bytes)):
+            hint = 'give it mode="0600" and its reader as `owner`; if all may read it, give it mode="0644"'
+            raise StepFailed(f"{self.path} has a secret, which every user of the host could read", hint)
         if self._is_kept_link(host, lambda _: self._bytes):
             return None
         present = self.present(host)
@@ -302,7 +320,7 @@ class File(_FileStep):
         """Return what a reviewed plan must have had too: content and attributes, or for a secret file only the diff."""
         if self.secret:
             return change.additions
-        return self._bytes.decode("utf-8", "backslashreplace"), self.mode, self.owner, self.group
+        return self._bytes.decode("utf-8", "backslashreplace"), str(self.mode), self.owner, self.group
 
     def _select_values(self, lines: Sequence[str]) -> Sequence[str]:
         """Return `lines` if the file has exactly one, which is then its value; otherwise none."""
@@ -389,10 +407,13 @@ class Lines(EditedFile):
     `lines` holds pairs (pattern, line). A line of the file matches a pair if it equals `line`, or if `pattern` (a
     regular expression) matches at its start. The first matching line is replaced by `line`, and the others are removed.
     If no line matches, `line` is appended. If `line` is empty, all matching lines are removed.
+
+    A line in which a secret is recognised is not written to a file that every user can read, unless it is `public`.
     """
 
     path: str
     lines: tuple[tuple[str, str], ...]
+    public: bool = field(default=False, kw_only=True, repr=False)
 
     def __post_init__(self) -> None:
         check_path(self.path)
@@ -404,6 +425,17 @@ class Lines(EditedFile):
     @property
     def label(self) -> str:
         return f"lines in {self.path}"
+
+    def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
+        """Plan the edit, as `EditedFile` does. Raises StepFailed if it would show a secret to every user."""
+        change = super().plan_on(host, pending)
+        is_checked = change is not None and not self.public and self.path not in pending
+        if is_checked and _shows_secret("\n".join(line for _, line in self.lines).encode(errors="replace")):
+            present = self.present(host)
+            if present is None or present.mode & 0o004:
+                hint = "let only its reader read that file first; if all may read it, pass public=True"
+                raise StepFailed(f"{self.path} would get a secret, which every user of the host could read", hint)
+        return change
 
     def _select_values(self, lines: Sequence[str]) -> Sequence[str]:
         return [line for line in lines if any(line == own or re.match(pattern, line) for pattern, own in self.lines)]

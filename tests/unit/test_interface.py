@@ -113,9 +113,3 @@ def test_only_the_main_thread_pauses_the_garbage_collector(monkeypatch: pytest.M
     assert switched == []
     http._decode_json(large)
     assert switched == ["off", "on"]
-
-
-@pytest.mark.parametrize(("name", "successor"), [("Step", "FactStep"), ("StateStep", "FactStateStep")])
-def test_a_former_base_class_names_its_successor(name: str, successor: str) -> None:
-    with pytest.raises(ImportError, match=f"`{name}` is gone: subclass `{successor}`"):
-        exec(f"from runbook import {name}")

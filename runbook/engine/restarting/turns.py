@@ -22,7 +22,7 @@ _Check = Callable[[HostParameters], CheckOutcome]
 
 @dataclass(frozen=True)
 class Turns:
-    """The arguments of `Hosts.rolling`.
+    """How `Hosts.take_turns` changes one host after the other.
 
     hosts: in the order of their turns.
     until: the checks that a host must pass before the next one follows. all_well: a faster check of several hosts.
@@ -30,7 +30,8 @@ class Turns:
     patience: the timeout of each check, in seconds.
     works: the checks that a daemon must pass, with old or new settings. A failure can lead to a rollback.
     rollback_after: returns a shorter timeout in seconds for a restart that can be rolled back.
-    never_ran: returns whether the daemon is known to have never run on any host.
+    never_ran: returns whether the daemon is known to have never run on any host; a stopped one may have run.
+        The hosts then start together, after the gates and preconditions of all, and `until` follows.
     """
 
     hosts: Sequence[HostParameters]

@@ -17,6 +17,7 @@ from runbook.engine.targets import Targets
 from runbook.errors import ApplyFailed, CheckFailed, EndpointTimeout, GateRefused, LockHeld, StepFailed
 from runbook.steps import api
 from tests.support.hosts.loopback import Fleet
+from tests.support.hosts.turns import take_turns
 from tests.support.hosts.waves import WELL, Person, Restart, restarted, tasks
 from tests.support.models.api_step import Service, Value
 
@@ -281,7 +282,7 @@ def test_a_host_that_fails_after_its_turn_ends_a_rolling_change(fleet: Fleet) ->
         return CheckOutcome(len(earlier) < 2, "node1 crashed")
 
     with fleet.hosts() as hosts, pytest.raises(CheckFailed, match="the hosts before node3 are healthy"):
-        hosts.rolling([Restart()], until=lambda host: WELL, all_well=all_well, patience=0.0)
+        take_turns(hosts, [Restart()], until=lambda host: WELL, all_well=all_well, patience=0.0)
     assert restarted(fleet) == ["node1", "node2"]
 
 

@@ -18,6 +18,7 @@ from runbook.hosts.facts.fact import Probe
 from runbook.run.approvals.plan_limit import limit_of
 from runbook.steps import Command
 from tests.support.hosts.loopback import Fleet
+from tests.support.hosts.turns import take_turns
 from tests.support.hosts.waves import WELL, Person, Restart, restarted, tasks
 
 HOSTS = 2
@@ -79,7 +80,7 @@ class Activation(Restart):
 def test_a_first_start_that_stops_a_service_takes_turns(fleet: Fleet, action: str, changed: list[str]) -> None:
     step, silent = Activation(actions=(action,)), CheckOutcome(False, "silent")
     with fleet.hosts() as hosts, pytest.raises(CheckFailed, match="node1 is back"):
-        hosts.rolling([step], until=lambda host: silent, patience=0.0, never_ran=lambda: True)
+        take_turns(hosts, [step], until=lambda host: silent, patience=0.0, never_ran=lambda: True)
     assert restarted(fleet) == changed
 
 

@@ -9,6 +9,7 @@ from runbook.engine.modes import Status
 from runbook.engine.targets import Limit, Targets
 from runbook.errors import ApplyFailed, CheckFailed, EndpointTimeout, GateRefused
 from tests.support.hosts.loopback import Fleet
+from tests.support.hosts.turns import take_turns
 from tests.support.hosts.waves import WELL, Restart, restarted, tasks
 
 HOSTS = 3
@@ -48,7 +49,7 @@ def count_at_each_wait(fleet: Fleet, step: Restart, never_ran) -> list[int]:
         return WELL
 
     with fleet.hosts() as hosts:
-        hosts.rolling([step], until=until, all_well=lambda hosts: WELL, never_ran=never_ran)
+        take_turns(hosts, [step], until=until, all_well=lambda hosts: WELL, never_ran=never_ran)
     return counts
 
 
@@ -98,11 +99,11 @@ def test_a_host_that_does_not_come_up_fails_the_call(fleet: Fleet) -> None:
         return CheckOutcome(host.name != "node3", "down")
 
     with fleet.hosts() as hosts, pytest.raises(CheckFailed, match="node3 is back"):
-        hosts.rolling([Restart()], until=until, patience=0.0, never_ran=lambda: True)
+        take_turns(hosts, [Restart()], until=until, patience=0.0, never_ran=lambda: True)
 
 
 def test_no_further_host_starts_after_a_failure(fleet: Fleet) -> None:
     targets = Targets(max_concurrency=Limit(1))
     with fleet.hosts() as hosts, pytest.raises(ApplyFailed) as failed:
-        replace(hosts, targets=targets).rolling([Failing()], until=lambda host: WELL, never_ran=lambda: True)
+        take_turns(replace(hosts, targets=targets), [Failing()], until=lambda host: WELL, never_ran=lambda: True)
     assert [result.status for result in failed.value.result] == [Status.FAILED, Status.SKIPPED, Status.SKIPPED]

@@ -20,6 +20,7 @@ from runbook.steps import Command, File
 from tests.support.hosts.local import MINE
 from tests.support.hosts.loopback import Fleet
 from tests.support.hosts.shops import Killed, at, kill
+from tests.support.hosts.turns import take_turns
 
 HOSTS = 2
 HEALTHY = "rolled back: shop runs again, and is healthy"
@@ -106,7 +107,7 @@ class Cluster:
         self.hosts.apply(lambda host: [self.file(host, content)])
 
     def roll(self, steps, **options):
-        return self.hosts.rolling(steps, **{"until": self.works, "patience": 0.0, **options})
+        return take_turns(self.hosts, steps, **{"until": self.works, "patience": 0.0, **options})
 
     def running(self, host, name="shop") -> str | None:
         return self.path(host, f"{name}.loaded").read_text() if self.path(host, f"{name}.pid").exists() else None
