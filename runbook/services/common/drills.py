@@ -13,7 +13,7 @@ from typing import Literal
 from pydantic import BaseModel, ValidationError
 
 from runbook._util.hashing import sha256
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import sh
 from runbook.engine.changing import begin_change
 from runbook.engine.checks import CheckResult
 from runbook.engine.first_pass import require_fresh_facts
@@ -97,7 +97,7 @@ class RememberedDrill:
 
     def _delete_saved_result(self) -> None:
         """Delete the file of the last result on the managed hosts. Raises StepFailed or HostUnreachable."""
-        for host, output in self._run_on_managed_hosts(f"rm -f {quote(self._path)}").items():
+        for host, output in self._run_on_managed_hosts(sh(t"rm -f {self._path}")).items():
             if not output.ok:
                 raise output.error or StepFailed(
                     f"{host}: could not delete the drill's last result: {output.failure()}"
@@ -106,7 +106,7 @@ class RememberedDrill:
     def _save_result(self, note: DrillNote) -> None:
         """Write the result to a file on each managed host. A failure only emits a warning."""
         content = heredoc(note.model_dump_json().encode())
-        script = f"mkdir -p -m 700 {quote(state_path('drills'))} && base64 -d > {quote(self._path)} {content}\n"
+        script = sh(t"mkdir -p -m 700 {state_path('drills')} && base64 -d > {self._path} {content}\n")
         for host, output in self._run_on_managed_hosts(script).items():
             if not output.ok:
                 emit_note(

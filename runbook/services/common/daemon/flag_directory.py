@@ -98,4 +98,4 @@ class FlagDirectory(FactStep):
         return ()  # a rollback must not bring back what keeps the daemon from starting
 
     def script(self, change: Change) -> str:
-        return f"set -e\n{put_away(*(f'{self.source.directory}/{name}' for name in change.actions))}"
+        return "set -e\n" + put_away(*(f"{self.source.directory}/{name}" for name in change.actions))

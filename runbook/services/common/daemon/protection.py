@@ -11,6 +11,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.change import Change
 from runbook.engine.step import FactStep
 from runbook.errors import ServiceError, StepFailed
@@ -78,17 +79,20 @@ class Protection:
         verify = True if self.ca is None else str(self.ca)
         return Endpoint(url, name=name, timeouts=timeouts, auth=auth, verify=verify, peers=self.peers)
 
-    def curl(self, arguments: str) -> str:
+    def curl(self, arguments: str) -> Sh:
         """Return the curl command with which a host queries its own instance, with no secret on a command line.
 
-        The certificate is not verified: the host may lack the CA, and the request does not leave it.
+        `arguments` is sh text. The certificate is not verified: the host may lack the CA, and the request does not
+        leave it.
         """
-        command = f"curl {'-k ' if self.https else ''}{arguments}"
+        program = ["curl", "-k"] if self.https else ["curl"]
+        command = sh(t"{program} {Sh(arguments)}")
         if self.credentials is None:
             return command
         user, password = self.credentials
         token = base64.b64encode(f"{user}:{password.reveal()}".encode()).decode()
-        return f"printf '%s\\n' 'header = \"Authorization: Basic {token}\"' | {command} -K -"
+        setting = f'header = "Authorization: Basic {token}"'
+        return sh(t"printf '%s\\n' {setting} | {command} -K -")
 
 
 OPEN = Protection()

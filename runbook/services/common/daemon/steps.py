@@ -13,7 +13,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Self
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import sh
 from runbook._util.wording import plural
 from runbook.engine.change import Change
 from runbook.engine.diff import Differences, unified_diff
@@ -110,12 +110,15 @@ class BlockUnitStart(_StartBlock):
 
     def script(self, change: Change) -> str:
         """Return the sh text that writes the drop-in atomically and reloads systemd."""
-        directory = quote(self.path.rpartition("/")[0])
-        return (
-            f"set -e\nmkdir -p {directory}\ncd {directory}\n"
-            f"base64 -d > .new {heredoc(self._content)}\n{MAIN}mv -f .new {quote(self.path)}\n"
-            "systemctl daemon-reload\n"
-        )
+        directory = self.path.rpartition("/")[0]
+        return sh(t"""\
+set -e
+mkdir -p {directory}
+cd {directory}
+base64 -d > .new {heredoc(self._content)}
+{MAIN}mv -f .new {self.path}
+systemctl daemon-reload
+""")
 
 
 @dataclass(frozen=True)
@@ -132,9 +135,13 @@ class AllowUnitStart(_StartBlock):
         return Change("remove the drop-in", f"-{self.path}\n")
 
     def script(self, change: Change) -> str:
-        path = quote(self.path)
-        directory = quote(self.path.rpartition("/")[0])
-        return f"set -e\nrm -f {path}\nrmdir --ignore-fail-on-non-empty {directory}\nsystemctl daemon-reload\n"
+        directory = self.path.rpartition("/")[0]
+        return sh(t"""\
+set -e
+rm -f {self.path}
+rmdir --ignore-fail-on-non-empty {directory}
+systemctl daemon-reload
+""")
 
 
 def package_mark(name: str) -> str:
