@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import sh
 from runbook.engine.change import Change, ChangeReview
 from runbook.engine.checks import CheckOutcome, Precondition
 from runbook.engine.diff import before_after
@@ -170,7 +170,7 @@ class DockerPackage(Package):
 
     def script(self, change: Change) -> str:
         if "refuse" in change.actions:
-            return f"echo {quote(change.summary)} >&2; exit 1\n"
+            return sh(t"echo {change.summary} >&2; exit 1\n")
         return REMEMBER + super().script(change)
 
 

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Self
 
+from runbook._util.shell_text import sh
 from runbook._util.wording import plural
 from runbook.engine.gates.tasks import UNKNOWN_DATA, AffectedTask, TaskListing
 from runbook.hosts.facts import Found, HostFacts
@@ -124,31 +125,29 @@ class Workload:
 AWAITED = state_path("docker-restart")
 """The file on a host that lists the containers which ran before a restart of Docker, until they are back."""
 
-# Lines are appended: a second restart must not forget what the first one lost. A container that was crashing already
-# is not awaited. The template functions `split` and `slice` are newer than Docker 1.11. Given several containers, a
-# client before 17.05 stops at the first missing one (1.11: api/client/inspect.go).
-REMEMBER = (
-    f"""\
+# A container that was crashing already is not awaited. The template functions `split` and `slice` are newer than
+# Docker 1.11.
+_AWAITED_LINE = (
+    "{{if not .State.Restarting}}{{.Name}} {{.HostConfig.RestartPolicy.Name}} {{.Config.Image}}"
+    '{{range .Config.Env}}{{if eq (printf "%.14s" .) "MESOS_TASK_ID="}} {{.}}{{end}}'
+    '{{if eq (printf "%.16s" .) "MARATHON_APP_ID="}} {{.}}{{end}}{{end}}{{end}}'
+)
+# Lines are appended: a second restart must not forget what the first one lost. Given several containers, a client
+# before 17.05 stops at the first missing one (1.11: api/client/inspect.go).
+REMEMBER = sh(t"""\
 if command -v docker >/dev/null 2>&1 && systemctl is-active --quiet docker; then
   mkdir -p {state_path()} || exit 1
   touch {RESTARTED} || :
-"""
-    + """\
   if ids=$(timeout 30 docker ps -q --no-trunc 2>/dev/null); then
     for id in $ids; do
-      docker inspect --type container -f '{{if not .State.Restarting}}\
-{{.Name}} {{.HostConfig.RestartPolicy.Name}} {{.Config.Image}}\
-{{range .Config.Env}}{{if eq (printf "%.14s" .) "MESOS_TASK_ID="}} {{.}}{{end}}\
-{{if eq (printf "%.16s" .) "MARATHON_APP_ID="}} {{.}}{{end}}{{end}}{{end}}' "$id" 2>/dev/null || :
+      docker inspect --type container -f {_AWAITED_LINE} "$id" 2>/dev/null || :
     done
   else
     echo unknown
-"""
-    + f"  fi >> {AWAITED} || exit 1\nfi\n"
-)
-"""The sh text that precedes every restart of Docker. The restart is not made if the file cannot be written."""
-
-FORGET = f"rm -f {AWAITED}\n"
+  fi >> {AWAITED} || exit 1
+fi
+""")
+FORGET = sh(t"rm -f {AWAITED}\n")
 """The sh text for a host whose workload is back."""
 
 

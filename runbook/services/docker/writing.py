@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from runbook._util.shell_text import sh
 from runbook.engine.change import Change
 from runbook.engine.step import ANYTHING
 from runbook.errors import StepFailed
@@ -90,8 +91,9 @@ class DeclaredDockerSettings(JsonMembers):
         return add_cost_gates(edit, settings_to_write(current, desired, unreported))
 
     def script(self, change: Change) -> str:
-        note = f"mkdir -p {state_path()} && touch {WRITTEN} || exit 1\n" if change.payload.content is not None else ""
-        return note + super().script(change)
+        if change.payload.content is None:
+            return super().script(change)
+        return sh(t"mkdir -p {state_path()} && touch {WRITTEN} || exit 1\n") + super().script(change)
 
 
 def settings_to_write(file: DaemonJson, content: Mapping[str, Any], keys: Sequence[str]) -> SettingStates:
