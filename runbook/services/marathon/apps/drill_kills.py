@@ -2,7 +2,7 @@
 
 import re
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.hosts.facts import Found, HostFacts
 from runbook.hosts.facts.files import FileText
 from runbook.hosts.ssh.state_directory import state_path
@@ -16,10 +16,10 @@ DELAY = 120
 """Seconds within which Mesos notices a kill. A task with a persistent volume runs again under the same id."""
 
 
-def note_kill(task: str) -> str:
+def note_kill(task: str) -> Sh:
     """Return the sh line that appends a task's id and the time to `KILLS`. A full disk does not stop the drill."""
-    directory = quote(state_path("drills"))
-    return f'mkdir -p -m 700 {directory} && echo "$(date +%s)" {quote(task)} >> {quote(KILLS)} || true\n'
+    directory = state_path("drills")
+    return sh(t'mkdir -p -m 700 {directory} && echo "$(date +%s)" {task} >> {KILLS} || true\n')
 
 
 def find_last_restart(host: HostFacts) -> float:

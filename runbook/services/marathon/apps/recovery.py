@@ -20,7 +20,7 @@ from operator import itemgetter
 import pandas as pd
 
 from runbook._util.hashing import sha256
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook._util.wording import plural
 from runbook.engine.active_checks import ActiveCheck
 from runbook.engine.change import Change
@@ -144,8 +144,7 @@ class CrashDrill:
         in its environment, and must survive to report the end of the task.
         """
         lines = (f"{shell}\0-c\0{self.app['cmd']}\0" for shell in ("sh", "/bin/sh"))
-        digests = "|".join(sha256(line.encode()) for line in lines)
-        return _CRASH.format(task=quote(f"MESOS_TASK_ID={self.task['id']}"), digests=digests, main=MAIN)
+        return _build_crash_script(self.task["id"], [sha256(line.encode()) for line in lines])
 
     def replaced(self, app: App, pid: int) -> CheckOutcome:
         """Check that the killed task is gone, that it was replaced, and that as many tasks run as before.
@@ -185,11 +184,14 @@ class CrashDrill:
         return pd.DataFrame(rows, columns=["task", "host:port", "before", "after"])
 
 
-# Subshells have the same command line and environment as the task's shell. The task's shell is the one whose parent has
-# a different command line. Normally it leads a process group, because mesos-executor starts a session for it, and the
-# whole group is killed; otherwise only the shell is killed.
-_CRASH = """\
-for f in $(grep -lzxF {task} /proc/[0-9]*/environ 2>/dev/null); do
+def _build_crash_script(task: str, shells: list[str]) -> Sh:
+    """Return the sh text that kills the shell of a task. `shells`: the SHA-256 of each possible command line."""
+    # Subshells have the same command line and environment as the task's shell. The task's shell is the one whose parent
+    # has a different command line. Normally it leads a process group, because mesos-executor starts a session for it,
+    # and the whole group is killed; otherwise only the shell is killed.
+    variable, digests = f"MESOS_TASK_ID={task}", Sh("|").join(shells)
+    return sh(t"""\
+for f in $(grep -lzxF {variable} /proc/[0-9]*/environ 2>/dev/null); do
   d=${{f%/environ}}; pid=${{d#/proc/}}
   s=$(sha256sum < "$d/cmdline" 2>/dev/null) || continue
   case ${{s%% *}} in ({digests}) ;; (*) continue ;; esac
@@ -198,12 +200,12 @@ for f in $(grep -lzxF {task} /proc/[0-9]*/environ 2>/dev/null); do
   s=$(sha256sum < "/proc/$2/cmdline" 2>/dev/null)
   case ${{s%% *}} in ({digests}) continue ;; esac
   group=$pid; [ "$3" != "$pid" ] || group=-$pid
-  {main}  kill -s KILL -- "$group" && echo "killed=$pid"
+  {MAIN}  kill -s KILL -- "$group" && echo "killed=$pid"
   exit
 done
 echo "no process on this host has it" >&2
 exit 1
-"""
+""")
 
 
 # hosts that are lost

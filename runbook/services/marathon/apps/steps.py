@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import sh
 from runbook._util.wording import first, plural
 from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change
@@ -114,8 +114,8 @@ class UnusedSecrets(FactStep):
         return (Precondition(f"{self.app} does not need the files", check_unused),)
 
     def script(self, change: Change) -> str:
-        script = f"set -e\nrm -f {' '.join(map(quote, change.actions))}\n"
-        return script if self.kept else f"{script}rmdir {quote(directory_of(self.app))}\n"
+        script = sh(t"set -e\nrm -f {change.actions}\n")
+        return script if self.kept else sh(t"{script}rmdir {directory_of(self.app)}\n")
 
 
 def list_possible_hosts(site: Site, app: App) -> list[str]:

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import sh
 from runbook._util.wording import plural
 from runbook.engine.active_checks import ActiveCheck
 from runbook.engine.change import Change
@@ -86,7 +86,7 @@ def can_run_clock(hosts: Hosts, image: str) -> bool:
     if not all(isinstance(answer, Found) for answer in hosts.ask(InspectedImage(image)).values()):
         return False  # `docker run` would pull it, from Docker Hub if its name has no registry
     IMAGE_TRIAL.begin()
-    outputs = hosts.run(f"docker run --rm --entrypoint /bin/sh {quote(image)} -c 'date; sleep 0'")
+    outputs = hosts.run(sh(t"docker run --rm --entrypoint /bin/sh {image} -c 'date; sleep 0'"))
     if any(output.error is None for output in outputs.values()):
         IMAGE_TRIAL.confirm()
     return all(output.ok for output in outputs.values())

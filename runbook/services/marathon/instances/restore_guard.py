@@ -58,7 +58,7 @@ class BlockStartForRestore(BlockUnitStart):
         return Change("until its znodes are restored", unified_diff(self.path, None, self._content))
 
     def script(self, change: Change) -> str:
-        return f"{super().script(change)}sync\n"
+        return super().script(change) + "sync\n"
 
 
 @dataclass(frozen=True)
