@@ -10,6 +10,7 @@ from datetime import timedelta
 from functools import partial
 
 from runbook._util.hashing import sha256
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.change import Change, ChangePayload
 from runbook.engine.step import FactStep
 from runbook.errors import UnexpectedAnswer
@@ -347,7 +348,7 @@ class ListFlag(FactStep):
                 written = File(path, content).script(
                     Change("", payload=ChangePayload(observed=observed, content=content.encode()))
                 )
-                script += f"(\n{written}\n)\n"
+                script += sh(t"(\n{Sh(written)}\n)\n")
             else:
                 unwanted.append(path)
         return script + (put_away(*unwanted) if unwanted else "")

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import ClassVar
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook._util.wording import plural
 from runbook.engine.change import Change, ChangePayload, ChangeReview
 from runbook.engine.checks import Precondition
@@ -110,13 +110,14 @@ class ResetSlaveMetadata(FactStep):
 
     def script(self, change: Change) -> str:
         """Return the sh text that stops the slave and removes the link, unless the slave has a new id by then."""
-        return (
-            f"latest=$(readlink {quote(self.path)} 2>/dev/null)\n"
-            f'[ "${{latest##*/}}" = {quote(change.payload.observed)} ] || {{\n'
-            '  echo "the slave registered again in the meantime: run this again" >&2; exit 1\n}\n'
-            f"{MAIN}systemctl stop {SLAVE} || exit 1\n"
-            f"{MAIN}rm -f -- {quote(self.path)}\n"
-        )
+        return sh(t"""\
+latest=$(readlink {self.path} 2>/dev/null)
+[ "${{latest##*/}}" = {change.payload.observed} ] || {{
+  echo "the slave registered again in the meantime: run this again" >&2; exit 1
+}}
+{MAIN}systemctl stop {SLAVE} || exit 1
+{MAIN}rm -f -- {self.path}
+""")
 
 
 def describe_loss(tasks: tuple[str, ...] | None, executors: Sequence[str] = ()) -> str:
@@ -189,10 +190,7 @@ class EndLeftoverTasks(FactStep):
         """Return the sh text that stops the containers and kills the processes in `change.actions`."""
         processes = " ".join(action for action in change.actions if ":" in action)
         containers = " ".join(action for action in change.actions if ":" not in action)
-        return (
-            _END_EXECUTORS.format(rounds=self.GRACE * 5)
-            + f"{MAIN}end_executors {quote(containers)} {quote(processes)}\n"
-        )
+        return sh(t"{_define_end_executors(self.GRACE * 5)}{MAIN}end_executors {containers} {processes}\n")
 
 
 @dataclass(frozen=True)
@@ -245,18 +243,19 @@ class EndSlaveTasks(EndLeftoverTasks):
 
     def script(self, change: Change) -> str:
         """Return the sh text that stops the slave, and ends its tasks, including any started since the plan."""
-        script = f"{MAIN}systemctl stop {SLAVE} || exit 1\n{super().script(change)}"
+        script = sh(t"{MAIN}systemctl stop {SLAVE} || exit 1\n") + super().script(change)
         if not self.slave_id:
             return script
-        return f"{script}{LEAVE_STOPPED}slave={quote(self.slave_id)}\n{_END_LATECOMERS}"
+        return script + LEAVE_STOPPED + sh(t"slave={self.slave_id}\n") + _END_LATECOMERS
 
 
 def _describe_executors(executors: Sequence[RunningExecutor]) -> str:
     return ", ".join(described(executors))
 
 
-# `is_left` checks each process again, because its pid may have been reused.
-_END_EXECUTORS = """\
+def _define_end_executors(rounds: int) -> Sh:
+    # `is_left` checks each process again, because its pid may have been reused.
+    return sh(t"""\
 is_left() {{ grep -qzxF "MESOS_SLAVE_ID=${{1#*:}}" "/proc/${{1%%:*}}/environ" 2>/dev/null; }}
 signal() {{
   left=
@@ -273,7 +272,8 @@ end_executors() {{
   signal -KILL
   return 0
 }}
-"""
+""")
+
 
 # An executor that has just begun may still start a process or a container while it is being ended: hence the rounds.
 # They follow the stop of the slave at once, in the same script, so they cannot ask for facts.
