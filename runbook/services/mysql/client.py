@@ -19,7 +19,7 @@ from typing import Any
 import pymysql
 from pymysql.constants import CR, ER
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, quote, sh
 from runbook.engine.hosts import Output
 from runbook.errors import (
     ConnectionCut,
@@ -175,7 +175,7 @@ class MySqlServer:
 # in the container
 
 
-def exec_script(container: str, port: int, account: Account, schemas: Iterable[str]) -> str:
+def exec_script(container: str, port: int, account: Account, schemas: Iterable[str]) -> Sh:
     """Return the sh text that queries the server in a container with the container's own client, for `read_catalog`.
 
     `port` is the server's port in the container, `schemas` the databases whose tables are listed. The client connects
@@ -185,14 +185,11 @@ def exec_script(container: str, port: int, account: Account, schemas: Iterable[s
     statements = ["SELECT '== version'; SELECT VERSION()", "SELECT '== databases'; SHOW DATABASES"]
     statements += [f"SELECT '== {schema}'; SHOW TABLES FROM {identifier(schema)}" for schema in schemas]
     lines = [account.password.reveal(), *(f"{statement};" for statement in statements)]
-    return _EXEC.format(
-        container=quote(container),
-        inside=quote(_INSIDE),
-        port=port,
-        user=quote(account.user),
-        input=heredoc("".join(f"{line}\n" for line in lines).encode()),
-        timeout=CONNECT_TIMEOUT,
-    )
+    content = heredoc("".join(f"{line}\n" for line in lines).encode())
+    return sh(t"""\
+{{ base64 -d {content}
+}} | docker exec -i {container} sh -c {quote(_INSIDE)} sh {port} {account.user} {CONNECT_TIMEOUT}
+""")
 
 
 _INSIDE = """\
@@ -200,10 +197,6 @@ IFS= read -r MYSQL_PWD && export MYSQL_PWD || exit 1
 client=$(command -v mysql || command -v mariadb) || { echo "the image has no client" >&2; exit 1; }
 exec "$client" --no-defaults --protocol=TCP --host=127.0.0.1 --port="$1" --user="$2" --connect-timeout="$3" \\
   --batch --skip-column-names
-"""
-_EXEC = """\
-{{ base64 -d {input}
-}} | docker exec -i {container} sh -c {inside} sh {port} {user} {timeout}
 """
 
 

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from runbook._util.concurrency import poll
+from runbook._util.shell_text import Sh, sh
 from runbook.errors import HostDiskFull, NotReady, StepFailed
 from runbook.hosts.executions.execution import Language
 from runbook.hosts.executions.recording import NewExecution
@@ -47,16 +48,8 @@ SET autocommit = 1, sql_quote_show_create = 1, sql_select_limit = 18446744073709
  /*!50708 , max_execution_time = 0 */ /*!80017 , print_identified_with_as_hex = ON */
  /*M!100304 , max_statement_time = 0, system_versioning_alter_history = KEEP */;
 """
-# Only the error is shown: MariaDB's client prints the whole statement too.
-_SCRIPT = """\
-{feed}{{
-  {{ output=$({client} 2>&1 >&5); }} 5>&1
-  error=$(printf '%s\\n' "$output" | grep -a '^ERROR [0-9]' || printf '%s\\n' "$output")
-  printf '%s!%s%s.' {marker} "$(printf '%s\\n' "$error" | tail -n 1 | cut -c 1-400)" {marker}
-}}
-"""
 # At the end of its input, the client executes what it has of a statement. `read` fails for a line that was cut.
-_WHOLE_REQUESTS = """while IFS= read -r request; do printf '%b' "$request"; done | """
+_WHOLE_REQUESTS = Sh("""while IFS= read -r request; do printf '%b' "$request"; done | """)
 _ERROR = re.compile(r"ERROR (\d+)(?: \(\w+\))?(?: at line \d+)?: (.*)")
 _VALUES = re.compile(r" near .*|(?<=Duplicate entry) .*|(?<= value)[: ].*")
 
@@ -97,10 +90,17 @@ def _record_results(sent: Iterable[_SentStep], done: int, error: SqlFailed | Non
             execution.end(error.number if is_one_statement else None, error.reason)
 
 
-def console_script(server: ContainedServer, marker: str, *, whole_requests: bool) -> str:
+def console_script(server: ContainedServer, marker: str, *, whole_requests: bool) -> Sh:
     """Return the sh text that runs the client. When that ends, it prints `MARKER!`, the error, and `MARKER.`."""
-    feed = _WHOLE_REQUESTS if whole_requests else ""
-    return _SCRIPT.format(feed=feed, client=server.command(CLIENT, _OPTIONS), marker=marker)
+    feed = _WHOLE_REQUESTS if whole_requests else Sh("")
+    # Only the error is shown: MariaDB's client prints the whole statement too.
+    return sh(t"""\
+{feed}{{
+  {{ output=$({server.command(CLIENT, _OPTIONS)} 2>&1 >&5); }} 5>&1
+  error=$(printf '%s\\n' "$output" | grep -a '^ERROR [0-9]' || printf '%s\\n' "$output")
+  printf '%s!%s%s.' {marker} "$(printf '%s\\n' "$error" | tail -n 1 | cut -c 1-400)" {marker}
+}}
+""")
 
 
 class SqlConsole:

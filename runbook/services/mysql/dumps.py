@@ -8,7 +8,7 @@ Sources: the references of mysqldump and mysql (MySQL 5.7 and 8.4, MariaDB 10.11
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, quote, sh
 from runbook._util.wording import plural
 from runbook.engine.hosts import Hosts
 from runbook.errors import HostUnreachable, NotReady
@@ -114,28 +114,28 @@ class ContainedServer:
         script = self.link_script(directory, suffix)
         return write_stream(self.session, script, lines, "keep the files of unsaved tables", exclusive=False).split()
 
-    def link_script(self, directory: str, suffix: str) -> str:
-        return f"docker exec -i {quote(self.container)} sh -c {quote(_LINK)} sh {quote(directory)} {quote(suffix)}\n"
+    def link_script(self, directory: str, suffix: str) -> Sh:
+        return sh(t"docker exec -i {self.container} sh -c {quote(_LINK)} sh {directory} {suffix}\n")
 
-    def copy_script(self, source: str, target: str) -> str:
-        return f"cat >/dev/null\ndocker exec -i {quote(self.container)} cp -pn {quote(source)} {quote(target)}\n"
+    def copy_script(self, source: str, target: str) -> Sh:
+        return sh(t"cat >/dev/null\ndocker exec -i {self.container} cp -pn {source} {target}\n")
 
-    def ping_script(self) -> str:
+    def ping_script(self) -> Sh:
         return self._with_password(self.command(CLIENT, (f"--connect-timeout={CONNECT_TIMEOUT}",)))
 
-    def free_script(self, directory: str) -> str:
+    def free_script(self, directory: str) -> Sh:
         """Return the sh text that prints the free kB."""
-        return f"docker exec -i {quote(self.container)} df -Pk {quote(directory)} | awk 'END {{ print $4 }}'\n"
+        return sh(t"docker exec -i {self.container} df -Pk {directory} | awk 'END {{ print $4 }}'\n")
 
-    def dump_script(self, table: SqlItem) -> str:
+    def dump_script(self, table: SqlItem) -> Sh:
         options = (*_DUMP_OPTIONS, "--", table.database, table.name)
         return self._with_password(self.command(("mysqldump", "mariadb-dump"), options))
 
-    def command(self, names: tuple[str, str], options: Sequence[str]) -> str:
+    def command(self, names: tuple[str, str], options: Sequence[str]) -> Sh:
         """Return the sh command that runs the first of two programs that the image has."""
-        arguments = " ".join(map(quote, (*names, f"--port={self.port}", f"--user={self.account.user}", *options)))
-        return f"docker exec -i {quote(self.container)} sh -c {quote(_INSIDE)} sh {arguments}"
+        arguments = (*names, f"--port={self.port}", f"--user={self.account.user}", *options)
+        return sh(t"docker exec -i {self.container} sh -c {quote(_INSIDE)} sh {arguments}")
 
-    def _with_password(self, command: str) -> str:
+    def _with_password(self, command: Sh) -> Sh:
         line = heredoc(encoded(f"{self.account.password.reveal()}\n"))
-        return f"{{ base64 -d {line}\n}} | {command}\n"
+        return sh(t"{{ base64 -d {line}\n}} | {command}\n")

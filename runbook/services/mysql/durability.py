@@ -11,7 +11,7 @@ from functools import cached_property
 
 import pandas as pd
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import sh
 from runbook.cluster.cluster import Cluster
 from runbook.engine.active_checks import ActiveCheck
 from runbook.engine.changing import begin_change
@@ -142,7 +142,7 @@ class DurabilityTest:
     def _kill_and_check(self, place: Placement, container: MySqlContainer, written: ProofRow) -> CheckResult:
         began = time.monotonic()
         event = f"docker kill {place.container} on {place.host} at {datetime.now(UTC):%H:%M:%S} UTC"
-        script = f"{note_kill(place.task)}{MAIN}docker kill {quote(container.id)}"
+        script = sh(t"{note_kill(place.task)}{MAIN}docker kill {container.id}")
         self._test_kill.begin()
         output = self.hosts.only(place.host).run_recorded(STEP, script)[place.host]
         if output.ok:

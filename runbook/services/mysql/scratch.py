@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from functools import partial
 
 from runbook._util.concurrency import poll
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook._util.wording import size
 from runbook.engine.hosts import Hosts
 from runbook.errors import HostDiskFull, NotReady, StepFailed
@@ -27,29 +27,25 @@ START_TIMEOUT = 300.0
 _PORT = 3306
 _LABEL = "runbook.scratch=mysql"
 
-# The container ends with the script's input, so also when the connection is cut. An earlier one may have outlived a
-# crash of the host. Events stay off: they would change the rows that are compared.
-_SERVE = """\
+
+def serve_script(site: Site, password: Secret) -> Sh:
+    """Return the sh text that runs the container, with its data in an anonymous volume."""
+    image, memory = site.image(site.mysql.image).tag, site.mysql.mem
+    # The container ends with the script's input, so also when the connection is cut. An earlier one may have outlived a
+    # crash of the host. Events stay off: they would change the rows that are compared.
+    return sh(t"""\
 remove() {{
-  for id in $(docker ps -aq --filter label={label}); do docker rm -fv "$id" >/dev/null || exit 1; done
+  for id in $(docker ps -aq --filter label={_LABEL}); do docker rm -fv "$id" >/dev/null || exit 1; done
 }}
 remove
 trap remove EXIT
 trap 'exit 1' HUP INT TERM
 docker inspect --type image {image} >/dev/null || exit 1
-MYSQL_ROOT_PASSWORD={password}; export MYSQL_ROOT_PASSWORD
-docker run -d --name {name} --label {label} --net none --memory {memory:.0f}m --cpu-shares 128 -v {data} \\
+MYSQL_ROOT_PASSWORD={password.reveal()}; export MYSQL_ROOT_PASSWORD
+docker run -d --name {NAME} --label {_LABEL} --net none --memory {memory:.0f}m --cpu-shares 128 -v {DATA} \\
   -e MYSQL_ROOT_PASSWORD {image} mysqld --event-scheduler=OFF || exit 1
 cat >/dev/null
-"""
-
-
-def serve_script(site: Site, password: Secret) -> str:
-    """Return the sh text that runs the container, with its data in an anonymous volume."""
-    image, memory = quote(site.image(site.mysql.image).tag), site.mysql.mem
-    return _SERVE.format(
-        name=NAME, label=_LABEL, image=image, memory=memory, data=DATA, password=quote(password.reveal())
-    )
+""")
 
 
 @contextmanager

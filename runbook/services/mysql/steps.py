@@ -25,7 +25,7 @@ directory is empty, and runs a command other than mysqld unchanged.
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import sh
 from runbook._util.wording import plural
 from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change
@@ -158,11 +158,6 @@ class RetiredSecrets(FactStep):
         return f"no longer used: {self.path}"
 
     @property
-    def _copies(self) -> str:
-        """Two shell words: the path of the file, and a glob pattern for its backups."""
-        return f"{quote(self.path)} {state_path('backup')}/*{quote(self.path)}"
-
-    @property
     def needed_facts(self) -> Sequence[AnyFact]:
         return (PathStatus(self.path), DirectoryEntries(state_path("backup")))
 
@@ -190,7 +185,8 @@ class RetiredSecrets(FactStep):
         return CheckOutcome(True, "its app does not use the file")
 
     def script(self, change: Change) -> str:
-        return f"rm -f {self._copies}\n"
+        """Return the sh text that removes the file, and its backup in each record."""
+        return sh(t"rm -f {self.path} {state_path('backup')}/*{self.path}\n")
 
 
 def retired_secrets(site: Site) -> RetiredSecrets:
