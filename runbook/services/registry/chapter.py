@@ -8,7 +8,7 @@ from itertools import islice
 import pandas as pd
 
 from runbook._util.hashing import sha256
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook._util.wording import plural
 from runbook.cluster.causes import Area
 from runbook.engine.checks import CheckOutcome, CheckResult
@@ -321,8 +321,8 @@ class RegistryChapter(ChapterWithApps):
         return *steps.container_steps(self.site, certificate), access
 
     @property
-    def _version_probe(self) -> str:
-        return f"docker exec {quote(self.site.registry.container)} registry --version | head -n 1"
+    def _version_probe(self) -> Sh:
+        return sh(t"docker exec {self.site.registry.container} registry --version | head -n 1")
 
     def _probe_container(self) -> CheckOutcome:
         """Check that the registry's container is running, and record the registry's version."""

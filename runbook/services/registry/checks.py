@@ -17,7 +17,7 @@ from pathlib import PurePosixPath
 
 import pandas as pd
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook._util.wording import plural, size
 from runbook.cluster.cluster import Cluster
 from runbook.engine.active_checks import ActiveCheck
@@ -135,7 +135,8 @@ def reached(hosts: Hosts) -> CheckOutcome:
     site, address = hosts.site, hosts.site.registry_address or ""
     if any(host.name in list_silent_hosts() for host in site.having("registry")):
         ping_registry(Cluster(site))  # fails at once on a dead host, for which each Docker would wait
-    script = _build_client_script(site, [("pull", f"docker pull {quote(f'{address}/{MISSING_IMAGE}')}")])
+    image = f"{address}/{MISSING_IMAGE}"
+    script = _build_client_script(site, [("pull", sh(t"docker pull {image}"))])
     rows, failed, hints, evaluated = [], [], dict[str, None](), False
     hint: str | None
     outputs = hosts.having("docker").run(script, deadline=DEADLINE)
@@ -231,11 +232,8 @@ def on_disk(hosts: Hosts, manifest: Manifest, tag: str) -> CheckOutcome:
         return CheckOutcome.not_evaluated(settings.problem, routine=True)
     storage = f"{settings.directory}/{LAYOUT}"
     digests = list(dict.fromkeys((manifest.digest, *(blob.digest for blob in manifest.blobs if not blob.urls))))
-    script = BEATING + _ON_DISK.format(
-        directory=quote(storage),
-        link=quote(f"repositories/{manifest.repository}/_manifests/tags/{tag}/current/link"),
-        hexes=" ".join(quote(digest.partition(":")[2]) for digest in digests),
-    )
+    tag_file = f"repositories/{manifest.repository}/_manifests/tags/{tag}/current/link"
+    script = BEATING + _build_disk_script(storage, tag_file, digests)
     (output,) = hosts.having("registry").run(script, deadline=DEADLINE).values()
     if not output.ok:
         return CheckOutcome(False, _explain_missing_output(output), hint=_DAMAGED)
@@ -260,7 +258,10 @@ def _format_disk_row(hosts: Hosts, disk: CheckOutcome) -> tuple[str, str, str]:
     return "on disk", hosts.site.having("registry")[0].name, f"{mark} {disk.text}"
 
 
-_ON_DISK = """\
+def _build_disk_script(directory: str, link: str, digests: Sequence[str]) -> Sh:
+    """Return the sh text that prints the content of a tag's link file, and the SHA-256 and size of each blob."""
+    hexes = [digest.partition(":")[2] for digest in digests]
+    return sh(t"""\
 cd {directory} || exit 1
 echo "link=$(cat {link} 2>/dev/null)"
 for hex in {hexes}; do
@@ -269,7 +270,7 @@ for hex in {hexes}; do
   beat
   echo "blob=$hex ${{s%% *}} $(stat -c %s "$f" 2>/dev/null || echo 0)"
 done
-"""
+""")
 
 
 class _RoundTripFailed(Exception):
@@ -537,42 +538,43 @@ def _check_pull(host: Hosts, name: str, digest: str) -> CheckOutcome:
     return CheckOutcome(False, text, hint=hint)
 
 
-def round_trip_script(site: Site, tag: str, name: str) -> str:
+def round_trip_script(site: Site, tag: str, name: str) -> Sh:
     """Return the sh text that tags an image as `name`, pushes it, removes the tag and pulls it back."""
-    word = quote(name)
     commands = [
-        ("tag", f"docker tag {quote(tag)} {word}"),
-        ("push", f"docker push {word}"),
-        ("remove", f"docker rmi {word}"),
-        ("pull", f"docker pull {word}"),
+        ("tag", sh(t"docker tag {tag} {name}")),
+        ("push", sh(t"docker push {name}")),
+        ("remove", sh(t"docker rmi {name}")),
+        ("pull", sh(t"docker pull {name}")),
     ]
     return _wrap_to_preserve_tag(name, _build_client_script(site, commands))
 
 
-def pull_script(site: Site, name: str) -> str:
+def pull_script(site: Site, name: str) -> Sh:
     """Return the sh text that pulls an image, and removes it again unless the host already had it."""
-    return _wrap_to_preserve_tag(name, _build_client_script(site, [("pull", f"docker pull {quote(name)}")]))
+    return _wrap_to_preserve_tag(name, _build_client_script(site, [("pull", sh(t"docker pull {name}"))]))
 
 
-def _wrap_to_preserve_tag(name: str, script: str) -> str:
+def _wrap_to_preserve_tag(name: str, script: Sh) -> Sh:
     """Extend a script so that the host has the tag `name` afterwards if and only if it had it before."""
-    word = quote(name)
-    return (
-        f"had=$(docker inspect --type image -f '{{{{.Id}}}}' {word} 2>/dev/null)\n"
-        f"(\n{script})\nstatus=$?\n"
-        f'if [ -z "$had" ]; then docker rmi {word} >/dev/null 2>&1\n'
-        f'elif ! docker inspect --type image {word} >/dev/null 2>&1; then docker tag "$had" {word} >&2\nfi\n'
-        "exit $status\n"
-    )
+    return sh(t"""\
+had=$(docker inspect --type image -f '{{{{.Id}}}}' {name} 2>/dev/null)
+(
+{script})
+status=$?
+if [ -z "$had" ]; then docker rmi {name} >/dev/null 2>&1
+elif ! docker inspect --type image {name} >/dev/null 2>&1; then docker tag "$had" {name} >&2
+fi
+exit $status
+""")
 
 
-def _build_client_script(site: Site, commands: Sequence[tuple[str, str]]) -> str:
+def _build_client_script(site: Site, commands: Sequence[tuple[str, Sh]]) -> Sh:
     """Return a script that runs commands of Docker's client until one fails.
 
     `commands` are pairs of a name for the result and the command. The client is logged in if the registry has a user.
     """
-    lines = [BEATING + _CLIENT.format(config=heredoc(client_config(site).encode()))]
-    return "\n".join([*lines, *(f"{MAIN}try {name} {command}" for name, command in commands), ""])
+    tries = Sh("").join(sh(t"{MAIN}try {name} {command}\n") for name, command in commands)
+    return sh(t"{Sh(BEATING)}{_prepare_client(site)}{tries}")
 
 
 def client_config(site: Site) -> str:
@@ -585,14 +587,16 @@ def client_config(site: Site) -> str:
     return json.dumps(config)
 
 
-# The configuration is stored in /run, which is in memory, and removed when the script ends or is terminated.
-_CLIENT = """\
+def _prepare_client(site: Site) -> Sh:
+    """Return the sh text that configures Docker's client, and defines `try NAME COMMAND…`."""
+    # The configuration is stored in /run, which is in memory, and removed when the script ends or is terminated.
+    return sh(t"""\
 command -v docker >/dev/null 2>&1 || {{ echo 'Docker is not installed' >&2; exit 1; }}
 umask 077
 DOCKER_CONFIG=$(mktemp -d /run/runbook.XXXXXX) || exit 1
 trap 'rm -rf "$DOCKER_CONFIG"' EXIT
 trap 'exit 1' HUP INT TERM
-{{ base64 -d > "$DOCKER_CONFIG/config.json" {config}
+{{ base64 -d > "$DOCKER_CONFIG/config.json" {heredoc(client_config(site).encode())}
 }} || exit 1
 export DOCKER_CONFIG
 merged() {{ exec "$@" 2>&1; }}
@@ -602,7 +606,8 @@ try() {{
   echo "command=$name $status $(printf '%s' "$output" | base64 -w 0)"
   printf '%s\\n' "$output" >&2
   [ $status -eq 0 ] || exit 0
-}}"""
+}}
+""")
 
 
 def _parse_commands(output: Output) -> list[DockerCommand]:

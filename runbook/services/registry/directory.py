@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from runbook._util.pipes import pipeline
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, quote, sh
 from runbook.engine.hosts import Hosts
 from runbook.engine.probes import values
 from runbook.errors import BecomeFailed, HostUnreachable, ServiceError, StepFailed, UnexpectedAnswer
@@ -36,7 +36,12 @@ find -L repositories -name _uploads -prune -o -type l -printf 'error=%p: danglin
   -o -name _layers -prune -printf 'repository=%P\\n' -o -name _manifests -printf 'repository=%P\\n' \\
   -o -path '*/_manifests/revisions' -prune 2>&1 >&3 || [ $? = 1 ]"""
 _FIND_LINKS = "grep -Rsax -E --include=link 'sha[0-9]+:[0-9a-f]{64,}' repositories || [ $? -le 2 ]"
-_LIST = """\
+
+
+def _build_list_script(root: str) -> Sh:
+    tags = Sh(pipeline(_FIND_TAGS, "sort", "sed 's/^/error=/'"))
+    links = Sh(pipeline(_FIND_LINKS, "sed 's|^repositories/|link=|'"))
+    return sh(t"""\
 [ -d {root} ] || exit 0
 cd {root} || exit 1
 if [ -e repositories ] || [ -L repositories ]; then
@@ -44,14 +49,18 @@ if [ -e repositories ] || [ -L repositories ]; then
   {links} || exit
 fi
 find -L blobs -type f -name data -printf 'blob=%s %i,%C@ %P\\n' 2>/dev/null || :
-"""
+""")
 
-_HASH = """\
+
+def _build_hash_script(root: str, paths: list[str]) -> Sh:
+    return sh(t"""\
 cd {root} && command -v sha256sum >/dev/null || exit 1
 sha256sum {paths} 2>/dev/null || :
-"""
+""")
 
-_WRITE = """\
+
+def _build_write_script(root: str, path: str) -> Sh:
+    return sh(t"""\
 cd {root} || exit 1
 umask 022
 file={path}
@@ -62,7 +71,7 @@ else
   rm -f "$file.new"
   exit 1
 fi
-"""
+""")
 
 
 class BlobFile(NamedTuple):
@@ -166,7 +175,8 @@ class StorageDirectory:
 
     def write(self, digest: str, chunks: Iterable[bytes]) -> None:
         """Replace or create the file of a blob, atomically. Raises HostUnreachable and StepFailed."""
-        write_stream(self._session, self.write_script(digest), chunks, f"repair blob {digest[:19]} in {self._root}")
+        label = f"repair blob {digest[:19]} in {quote(self._root)}"
+        write_stream(self._session, self.write_script(digest), chunks, label)
 
     def raise_if_full(self, error: ServiceError) -> None:
         """Raise HostDiskFull if the registry has failed a request because its disk is full."""
@@ -180,22 +190,20 @@ class StorageDirectory:
         """Restart the registry's container, which empties its cache. Raises HostUnreachable and StepFailed."""
         write_stream(self._session, self.restart_script(), (), "restart the registry")
 
-    def list_script(self) -> str:
+    def list_script(self) -> Sh:
         """Return the sh text that lists repositories, tags, links and blobs."""
-        tags = pipeline(_FIND_TAGS, "sort", "sed 's/^/error=/'")
-        links = pipeline(_FIND_LINKS, "sed 's|^repositories/|link=|'")
-        return _LIST.format(root=self._root, tags=tags, links=links)
+        return _build_list_script(self._root)
 
-    def hash_script(self, digests: Iterable[str]) -> str:
+    def hash_script(self, digests: Iterable[str]) -> Sh:
         """Return the sh text that prints the SHA-256 of each of these blobs that can be read."""
-        return _HASH.format(root=self._root, paths=" ".join(map(_blob_path, digests)))
+        return _build_hash_script(self._root, [_blob_path(digest) for digest in digests])
 
-    def write_script(self, digest: str) -> str:
+    def write_script(self, digest: str) -> Sh:
         """Return the sh text that writes its standard input to the file of a blob."""
-        return _WRITE.format(root=self._root, path=_blob_path(digest))
+        return _build_write_script(self._root, _blob_path(digest))
 
-    def restart_script(self) -> str:
-        return f"cat >/dev/null && docker restart {quote(self._settings.container)}\n"
+    def restart_script(self) -> Sh:
+        return sh(t"cat >/dev/null && docker restart {self._settings.container}\n")
 
     @property
     def _settings(self) -> RegistrySettings:
@@ -205,7 +213,7 @@ class StorageDirectory:
 
     @property
     def _root(self) -> str:
-        return quote(f"{self._settings.require_directory()}/{LAYOUT}")
+        return f"{self._settings.require_directory()}/{LAYOUT}"
 
     @property
     def _session(self) -> SshSession:

@@ -23,7 +23,7 @@ import pandas as pd
 from rich.console import Console, ConsoleOptions, RenderResult
 
 from runbook._util.pipes import pipeline
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook._util.stdio import print_note
 from runbook._util.wording import first, plural, size
 from runbook.engine.change import Change
@@ -244,22 +244,12 @@ def dry_run_script(site: Site, untagged: bool, directory: str | None = None) -> 
 
     `directory` is where the host keeps the images. Without it, the sizes of blobs stay unknown.
     """
-    return BEATING + (_FEATURES + _DRY_RUN).format(
-        patience=int(DEADLINE),
-        name=quote(site.registry.container),
-        find_config=_find_config(site.registry.container),
-        damaged=storage.damaged_script(directory) if directory else ":\n",
-        eligible=_ELIGIBLE,
-        sizes=_SIZES,
-        links=_LINKS,
-        option=_UNTAGGED * untagged,
-        required="untagged" if untagged else "collect",
-        directory=quote(directory or ""),
-    )
+    name, directory = site.registry.container, directory or ""
+    return BEATING + _build_feature_script(name, untagged, directory) + _build_listing_script(name, untagged, directory)
 
 
 # The rules of `location.config_path`. `RunGarbageCollector` has only a name, and its probe runs before facts are known.
-_CONFIG_PATH = rf"""
+_CONFIG_PATH = sh(rt"""
 config_path() {{
   _path=$(docker inspect --type container -f '{{{{range .Config.Env}}}}{{{{println .}}}}{{{{end}}}}
 {{{{range .Args}}}}{{{{println .}}}}{{{{end}}}}' "$1" 2>/dev/null | awk '
@@ -270,17 +260,21 @@ config_path() {{
     END {{ print path }}')
   echo "${{_path:-{CONFIG}}}"
 }}
-"""
+""")
 
 
-def _find_config(name: str) -> str:
+def _find_config(name: str) -> Sh:
     """Return the sh text that sets `config` to the configuration file of the registry in a container."""
-    return f"{_CONFIG_PATH}config=$(config_path {quote(name)})\n"
+    return sh(t"{_CONFIG_PATH}config=$(config_path {name})\n")
 
 
-# Registry 2.3 has no subcommands: it takes the first word for the path of its configuration, and its help lists none of
-# these options. The makers' builds of 2.4 to 2.8 print the help to standard error, Debian's to standard output.
-_FEATURES = """\
+def _build_feature_script(name: str, untagged: bool, directory: str) -> Sh:
+    """Return the sh text that prints what the registry in a container can do, and exits if that is not enough."""
+    # Registry 2.3 has no subcommands: it takes the first word for the path of its configuration, and its help lists
+    # none of these options. The makers' builds of 2.4 to 2.8 print the help to standard error, Debian's to standard
+    # output.
+    required = "untagged" if untagged else "collect"
+    return sh(t"""\
 name={name}
 docker_exec() {{ docker exec "$name" "$@"; }}
 echo "directory="{directory}
@@ -293,38 +287,52 @@ case $help in (*--dry-run*) can=collect;; esac
 case $help in (*--delete-untagged*) can="$can untagged";; esac
 echo "can=$can"
 case $can in (*{required}*) ;; (*) exit 0;; esac
-"""
-_ELIGIBLE = pipeline(
-    r'''printf '%s\n' "$out"''', r"sed -n 's/^blob eligible for deletion: sha256:\([0-9a-f]*\)$/\1/p'", "sort -u"
+""")
+
+
+_ELIGIBLE = Sh(
+    pipeline(
+        r'''printf '%s\n' "$out"''', r"sed -n 's/^blob eligible for deletion: sha256:\([0-9a-f]*\)$/\1/p'", "sort -u"
+    )
 )
 # The digests travel through pipes: Linux limits an argument to 128 KiB (execve(2)), which 2,017 of them exceed.
-_SIZES = pipeline(
-    r'''printf '%s\n' "$digests"''',
-    r"sed 's,^\(..\).*,blobs/sha256/\1/&/data,'",
-    "xargs stat -c '%n %s' 2>/dev/null || [ $? = 123 ]",  # a blob without its file has no size
-    r"sed 's,^.*/\([0-9a-f]*\)/data,size=sha256:\1,'",
+_SIZES = Sh(
+    pipeline(
+        r'''printf '%s\n' "$digests"''',
+        r"sed 's,^\(..\).*,blobs/sha256/\1/&/data,'",
+        "xargs stat -c '%n %s' 2>/dev/null || [ $? = 123 ]",  # a blob without its file has no size
+        r"sed 's,^.*/\([0-9a-f]*\)/data,size=sha256:\1,'",
+    )
 )
-_LINKS = pipeline(
-    r"""printf '%s\n' "$digests"; [ ! -e repositories ] || """
-    "find repositories -name _uploads -prune -o -name link -path '*/sha256/*' -print",
-    "awk -F / 'NF == 1 { unused[$1]; next } $(NF - 1) in unused'",
-    r"sed -n 's,^repositories/\(.*\)/_[a-z]*/.*sha256/\([0-9a-f]*\)/link$,link=sha256:\2 \1,p'",
-    "sort -u",
+_LINKS = Sh(
+    pipeline(
+        r"""printf '%s\n' "$digests"; [ ! -e repositories ] || """
+        "find repositories -name _uploads -prune -o -name link -path '*/sha256/*' -print",
+        "awk -F / 'NF == 1 { unused[$1]; next } $(NF - 1) in unused'",
+        r"sed -n 's,^repositories/\(.*\)/_[a-z]*/.*sha256/\([0-9a-f]*\)/link$,link=sha256:\2 \1,p'",
+        "sort -u",
+    )
 )
-_DRY_RUN = """\
-{find_config}\
-out=$(while_printing {patience} docker exec "$name" registry garbage-collect --dry-run {option} "$config")
+
+
+def _build_listing_script(name: str, untagged: bool, directory: str) -> Sh:
+    """Return the sh text that runs the dry run, and lists the sizes and links of its garbage."""
+    option = [_UNTAGGED] if untagged else []
+    damaged = storage.damaged_script(directory) if directory else Sh(":\n")
+    return sh(t"""\
+{_find_config(name)}\
+out=$(while_printing {DEADLINE:.0f} docker exec "$name" registry garbage-collect --dry-run {option} "$config")
 status=$?
 echo "status=$status"
 if [ $status -ne 0 ]; then
 {damaged}fi
-digests=$({eligible}) || exit
+digests=$({_ELIGIBLE}) || exit
 [ -d {directory} ] && cd {directory}/docker/registry/v2 2>/dev/null && [ -n "$digests" ] && {{
-  {sizes} || exit
-  {links} || exit
+  {_SIZES} || exit
+  {_LINKS} || exit
 }}
 printf 'printed\\n%s\\n' "$out"
-"""
+""")
 
 
 # the collection
@@ -414,9 +422,11 @@ class CollectGarbage(ApiStep[Hosts, Garbage]):
         check("an image can be pulled", lambda: checks.pullable(client), mode=client.mode, deadline=30)
 
 
-# The collector leaves the directories by which the catalog lists a repository. Any tag, any file below `_manifests` and
-# any error keeps them. The repository's own directory stays, because it may hold other repositories.
-_EMPTIED = """\
+def _build_emptied_script(root: str, action: Sh) -> Sh:
+    """Return the sh text that runs `action` for the directory `$manifests` of each repository without images."""
+    # The collector leaves the directories by which the catalog lists a repository. Any tag, any file below `_manifests`
+    # and any error keeps them. The repository's own directory stays, because it may hold other repositories.
+    return sh(t"""\
 cd {root} || exit 1
 emptied=$(find repositories -type d -name '_*' -prune -name _manifests -print) || exit 1
 left=0
@@ -428,14 +438,14 @@ done <<END || exit 1
 $emptied
 END
 exit $left
-"""
+""")
 
 
 def remove_emptied(directory: str) -> Command:
     """Return the step that removes repositories without manifests from the catalog. The registry must be read-only."""
-    root = quote(f"{directory}/{LAYOUT}")
-    probe = _EMPTIED.format(root=root, action='echo "${manifests%/*}"; left=1')
-    removal = _EMPTIED.format(root=root, action='rm -rf "${manifests%/*}/_layers" "$manifests" || left=1')
+    root = f"{directory}/{LAYOUT}"
+    probe = _build_emptied_script(root, Sh('echo "${manifests%/*}"; left=1'))
+    removal = _build_emptied_script(root, Sh('rm -rf "${manifests%/*}/_layers" "$manifests" || left=1'))
     return Command("the catalog has no repository without images", probe, removal)
 
 
@@ -536,8 +546,9 @@ class RunGarbageCollector(FactStep):
         return f"garbage in {self.container}"
 
     @property
-    def _command(self) -> str:
-        return f"docker exec {quote(self.container)} registry garbage-collect {_UNTAGGED * self.untagged}"
+    def _command(self) -> Sh:
+        option = [_UNTAGGED] if self.untagged else []
+        return sh(t"docker exec {self.container} registry garbage-collect {option}")
 
     @property
     def needed_facts(self) -> tuple[Probe]:
@@ -545,9 +556,11 @@ class RunGarbageCollector(FactStep):
 
     @property
     def _dry_run(self) -> Probe:
-        command = f'while_printing {DEADLINE:.0f} {self._command} --dry-run "$config"'
-        listing = "printf '%s\\n' \"$out\" | grep ' eligible ' || :"
-        return Probe(f"{BEATING}{_find_config(self.container)}out=$({command}) || exit 1\n{listing}\n")
+        listing = sh(t"""\
+out=$(while_printing {DEADLINE:.0f} {self._command} --dry-run "$config") || exit 1
+printf '%s\\n' "$out" | grep ' eligible ' || :
+""")
+        return Probe(BEATING + _find_config(self.container) + listing)
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Return the change for the dry run's output, or None. Raises StepFailed for garbage not `approved`."""
@@ -567,8 +580,8 @@ class RunGarbageCollector(FactStep):
     def script(self, change: Change) -> str:
         """Return the script that runs the collector, and fails if that prints nothing for `DEADLINE` seconds."""
         # `2>&1`, because while it removes blobs the collector writes only to its log, which is standard error.
-        return (
-            f"{BEATING}{_find_config(self.container)}"
-            f'{MAIN}collect() {{ exec {self._command} "$config" 2>&1; }}\n'
-            f"out=$(while_printing {DEADLINE:.0f} collect) || {{ printf '%s\\n' \"$out\" | tail -n 8 >&2; exit 1; }}\n"
-        )
+        collection = sh(t"""\
+{MAIN}collect() {{ exec {self._command} "$config" 2>&1; }}
+out=$(while_printing {DEADLINE:.0f} collect) || {{ printf '%s\\n' "$out" | tail -n 8 >&2; exit 1; }}
+""")
+        return BEATING + _find_config(self.container) + collection

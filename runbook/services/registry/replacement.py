@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from runbook._util.pipes import pipeline
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, quote, sh
 from runbook.engine.change import Change
 from runbook.errors import StepFailed
 from runbook.hosts.facts import Found, HostFacts
@@ -47,16 +47,16 @@ _FILE_SETTINGS = (("auth", "htpasswd", "path"), ("auth", "token", "rootcertbundl
 _COUNT_UNCOPIED = """awk '$0 == "original" { compare = 1; next } !compare { copy[$0]; next }
   !($0 in copy) { n++ } END { print n + 0 }'"""
 # A copy has every blob in its size, and every link with its content.
-_UNCOPIED = rf"""
+_UNCOPIED = sh(rt"""
 stored() {{
   [ -e "$1/{LAYOUT}" ] || return 0
   (cd "$1/{LAYOUT}" && find -L . -name _uploads -prune -o -type f -name data -printf '%p %s\n' &&
     {{ grep -Ra --include=link '' . || [ $? = 1 ]; }})
 }}
 uncopied() {{
-  {pipeline('stored "$2"; echo original; stored "$1"', _COUNT_UNCOPIED)} 2>/dev/null
+  {Sh(pipeline('stored "$2"; echo original; stored "$1"', _COUNT_UNCOPIED))} 2>/dev/null
 }}
-"""
+""")
 
 
 def _is_copied(host: HostFacts, directory: str, copy: str) -> bool:
@@ -71,12 +71,12 @@ def _is_copied(host: HostFacts, directory: str, copy: str) -> bool:
     return files <= host.need(RegistryFiles(copied))
 
 
-def compare_script(directory: str, copy: str) -> str:
+def compare_script(directory: str, copy: str) -> Sh:
     """Return the sh text that undoes a replacement if images were pushed between its plan and the stop."""
-    return (
-        f'{_UNCOPIED}_lacking=$(uncopied {quote(directory)} {quote(copy)}) && [ "$_lacking" = 0 ] ||\n'
-        "  { echo images were pushed since the copy: copy them again >&2; back; }\n"
-    )
+    return sh(t"""\
+{_UNCOPIED}_lacking=$(uncopied {directory} {copy}) && [ "$_lacking" = 0 ] ||
+  {{ echo images were pushed since the copy: copy them again >&2; back; }}
+""")
 
 
 @dataclass(frozen=True)

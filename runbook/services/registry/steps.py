@@ -20,7 +20,7 @@ from pathlib import PurePosixPath
 import bcrypt
 
 from runbook._util.hashing import sha256
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.change import Change, ChangePayload
 from runbook.engine.diff import before_after
 from runbook.engine.modes import Mode
@@ -281,7 +281,7 @@ class RestartIfFilesNewer(Restartable):
     def script(self, change: Change) -> str:
         if change.review.uncertain:
             return NO_DOCKER
-        return f"docker restart {quote(self.container)} >/dev/null\n"
+        return sh(t"docker restart {self.container} >/dev/null\n")
 
 
 # Docker's trust
@@ -496,7 +496,7 @@ class DockerWithTrust(docker_steps.DockerUnit):
             entry = str(ipaddress.ip_network(entry, strict=False))  # as Docker reports a network
         except ValueError:
             entry = self.registry  # reported without the scheme that the entry may have
-        return _RELOAD.format(negation="!" if self.secure else "", entry=quote(f'"{entry}"'))
+        return _build_reload_script(entry, secure=self.secure)
 
     def _find_unloaded_updates(self, host: HostFacts, pending: frozenset[str]) -> list[str]:
         """Return the files for which Docker must reload or restart: pending ones, or those that it has not loaded.
@@ -580,9 +580,12 @@ class DockerWithTrust(docker_steps.DockerUnit):
         return None
 
 
-_RELOAD = """\
+def _build_reload_script(entry: str, *, secure: bool) -> Sh:
+    """Return the sh text that reloads Docker, and waits until it lists `entry` as insecure, or no longer does."""
+    in_json, negation = f'"{entry}"', Sh("!" if secure else "")
+    return sh(t"""\
 systemctl kill -s HUP --kill-who=main docker || exit 1
-insecure() {{ docker info -f '{{{{json .RegistryConfig}}}}' 2>/dev/null | grep -qF -e {entry}; }}
+insecure() {{ docker info -f '{{{{json .RegistryConfig}}}}' 2>/dev/null | grep -qF -e {in_json}; }}
 n=0
 while ! {{ {negation} insecure; }}; do
   n=$((n+1))
@@ -591,4 +594,4 @@ while ! {{ {negation} insecure; }}; do
   }}
   sleep 0.2
 done
-"""
+""")

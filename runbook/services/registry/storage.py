@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator
 
 from runbook._util.hashing import sha256
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.cluster.causes import KnownCause
 from runbook.engine.probes import values
 from runbook.services.registry.location import LAYOUT
@@ -43,19 +43,18 @@ EMPTY_TAG = KnownCause(
 )
 DAMAGES = (EMPTY_BLOB, EMPTY_LINK, EMPTY_TAG)
 
-_DAMAGED = """\
+
+def damaged_script(data_dir: str) -> Sh:
+    """Return the sh text whose output `damaged_files` reads. It changes nothing."""
+    root, empty_blob = f"{data_dir}/{LAYOUT}", f"*/{sha256(b'')}/*"
+    return sh(t"""\
 if [ -d {root}/repositories ]; then
   grep -raLE --include=link '^sha[0-9]+:[0-9a-f]{{64,}}$' {root}/repositories | sort | sed 's/^/damaged=/'
 fi
 if [ -d {root}/blobs ]; then
-  find {root}/blobs -type f -name data -empty ! -path '*/{empty}/*' | sort | sed 's/^/damaged=/'
+  find {root}/blobs -type f -name data -empty ! -path {empty_blob} | sort | sed 's/^/damaged=/'
 fi
-"""
-
-
-def damaged_script(data_dir: str) -> str:
-    """Return the sh text whose output `damaged_files` reads. It changes nothing."""
-    return _DAMAGED.format(root=quote(f"{data_dir}/{LAYOUT}"), empty=sha256(b""))
+""")
 
 
 def damaged_files(host: str, output: str) -> Iterator[Finding]:
