@@ -12,7 +12,7 @@ from pathlib import PurePosixPath
 import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.active_checks import ActiveCheck
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.hosts import Hosts, Output
@@ -111,7 +111,9 @@ def rotation(site: Site) -> str:
 
 # delivery
 
-_DELIVER = """\
+
+def _build_delivery_script(programs: list[str], text: str, directory: str) -> Sh:
+    return sh(t"""\
 for program in {programs}; do
   logger -p user.info -t "${{program}}[$$]" {text}
 done
@@ -122,7 +124,7 @@ for program in {programs}; do
     sleep 0.2
   done
 done
-"""
+""")
 
 
 def daemons(site: Site, host: HostParameters) -> list[str]:
@@ -140,8 +142,7 @@ def delivered(site: Site, hosts: Hosts) -> CheckOutcome:
     text = f"{DELIVERY_CHECK} {secrets.token_hex(8)}"
 
     def deliver(host: HostParameters) -> Output:
-        programs = " ".join(map(quote, daemons(site, host)))
-        script = _DELIVER.format(programs=programs, text=quote(text), directory=quote(site.syslog.log_dir))
+        script = _build_delivery_script(daemons(site, host), text, site.syslog.log_dir)
         return hosts.only(host.name).run(script)[host.name]
 
     if hosts:
