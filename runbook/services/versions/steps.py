@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.change import Change
 from runbook.engine.checks import Precondition
 from runbook.engine.gates.approval import UPGRADE
@@ -29,8 +29,8 @@ guards of the restart. The script does nothing else. Source: tools/packager/scri
 #   package's quorum of 1.
 # - rpm adds the package's settings where the host has no such file, and as NAME.rpmnew beside one that differs. The
 #   former override variables: 1.0.4 gives a slave another work_dir. With the latter, an unknown flag, no daemon starts.
-_SETTINGS = "/etc/mesos/* /etc/mesos-master/* /etc/mesos-slave/* /etc/mesos-agent/* /etc/default/mesos*"
-_KEEP_SETUP = f"""\
+_SETTINGS = Sh("/etc/mesos/* /etc/mesos-master/* /etc/mesos-slave/* /etc/mesos-agent/* /etc/default/mesos*")
+_KEEP_SETUP = sh(t"""\
 off=
 for unit in mesos-master mesos-slave; do
   [ "$(systemctl is-enabled $unit 2>/dev/null)" != disabled ] || off="$off $unit"
@@ -43,12 +43,12 @@ keep_setup() {{
     if [ -f "$file" ] && rpm -qf "${{file%.rpmnew}}" >/dev/null 2>&1; then rm -f "$file" || exit 1; fi
   done
 }}
-"""
+""")
 
 
-def keep_setup(package: str) -> str:
+def keep_setup(package: str) -> Sh:
     """Return the sh text after which an upgrade of this package of Mesos adds no setting and enables no unit."""
-    return f"{_KEEP_SETUP}! rpm -q {quote(package)} >/dev/null 2>&1 || trap keep_setup EXIT\n"
+    return sh(t"{_KEEP_SETUP}! rpm -q {package} >/dev/null 2>&1 || trap keep_setup EXIT\n")
 
 
 def gated(change: Change, hop: Hop, effect: str) -> Change:
@@ -130,12 +130,12 @@ class MarathonPackage(Rpm):
 
     def script(self, change: Change) -> str:
         """Return the sh text that installs the RPM file, after checking that it contains `version`."""
-        message = quote(f"{self.file.name} does not contain marathon.version {self.version}, but")
-        return (
-            f"v=$(rpm -qp --qf '%{{VERSION}}-%{{RELEASE}}' {quote(self._remote)} 2>/dev/null)\n"
-            f'[ "$v" = {quote(self.version)} ] || {{ echo {message} "${{v:-no package}}" >&2; exit 1; }}\n'
-            f"{super().script(change)}"
-        )
+        message = f"{self.file.name} does not contain marathon.version {self.version}, but"
+        check = sh(t"""\
+v=$(rpm -qp --qf '%{{VERSION}}-%{{RELEASE}}' {self._remote} 2>/dev/null)
+[ "$v" = {self.version} ] || {{ echo {message} "${{v:-no package}}" >&2; exit 1; }}
+""")
+        return check + super().script(change)
 
     def _options(self, change: Change) -> str:
         """Return rpm's options, with `--nopreun` for an upgrade whose old package would stop and disable Marathon."""
