@@ -10,7 +10,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.change import Change
 from runbook.engine.step import FactStep
 from runbook.errors import StepFailed
@@ -53,15 +53,15 @@ _PACKAGED = PathStatus(f"/usr/lib/systemd/system/{UNIT}")
 _OTHER_WAY = "to keep it, set zookeeper.start_at_boot to false; otherwise remove it, then repeat this command"
 
 
-def before_start(site: Site) -> str:
+def before_start(site: Site) -> Sh:
     """Return the sh text, run first and as root, that creates the pid directory and removes a stale pid file.
 
     After a boot /run is empty, and a pid file elsewhere may name another program: zkServer.sh would start nothing.
     """
-    path = quote(pid_file(site))
-    directory = make_directory(site.zookeeper.pid_dir, '"$USER"')
-    is_member = f'grep -qs "[{PROCESS[0]}]{PROCESS[1:]}" "/proc/$(cat {path} 2>/dev/null)/cmdline"'
-    return f"{directory}; {is_member} || rm -f {path}"
+    path = pid_file(site)
+    directory = make_directory(site.zookeeper.pid_dir, Sh('"$USER"'))
+    is_member = sh(t'grep -qs "[{PROCESS[0]}]{PROCESS[1:]}" "/proc/$(cat {path} 2>/dev/null)/cmdline"')
+    return sh(t"{directory}; {is_member} || rm -f {path}")
 
 
 @dataclass(frozen=True)
@@ -140,7 +140,7 @@ class _StartAtBoot(FactStep):
         return Change("run", f"+{self.label}\n")
 
     def script(self, change: Change) -> str:
-        return f"systemctl daemon-reload && systemctl {self._action} {UNIT}\n"
+        return sh(t"systemctl daemon-reload && systemctl {self._action} {UNIT}\n")
 
 
 def enabled() -> FactStep:

@@ -19,7 +19,7 @@ from fnmatch import fnmatchcase
 
 from runbook._util.hashing import sha256
 from runbook._util.pipes import pipeline
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, quote, sh
 from runbook._util.wording import first
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.files import DirectoryEntries, FileText, PathStatus, text_of
@@ -39,19 +39,7 @@ _SCRIPTS = ("bin/zkEnv.sh", "bin/zkServer.sh")
 _JAAS, _DROP_INS = "*jaas*.conf", f"{UNIT_FILE}.d"
 _OPTIONS = "-X[A-Za-z0-9:+=._-]+|ZK_SERVER_HEAP=[0-9]+|rootLogger=[A-Z]+"
 """Only options of the virtual machine and the level of the log are saved and shown: other values may be passwords."""
-_FIND_OPTIONS = pipeline("sed 's/#.*//' \"$_file\"", f"grep -aoE -e '{_OPTIONS}' || [ $? = 1 ]", r"tr '\n' ,")
-
-# An incomplete file would show changes that did not happen.
-_NOTE = r"""
-note_files() {{
-  for _file in {paths} "$conf"/{jaas} {drop_ins}/*.conf; do
-    [ -f "$_file" ] || continue
-    _options=$({options}) && _sum=$(sha256sum < "$_file") && _time=$(stat -L -c %.Y "$_file") || return
-    echo "started_with=${{_sum%% *}} $_time ,$_options $_file"
-  done
-}}
-mkdir -p {state} && (umask 077; note_files > {file}.new) && mv -f {file}.new {file} || rm -f {file}
-"""
+_FIND_OPTIONS = Sh(pipeline("sed 's/#.*//' \"$_file\"", sh(t"grep -aoE -e {_OPTIONS} || [ $? = 1 ]"), r"tr '\n' ,"))
 
 
 def started_with() -> str:
@@ -59,12 +47,20 @@ def started_with() -> str:
     return state_path("zookeeper-started-with")
 
 
-def note_files(site: Site) -> str:
+def note_files(site: Site) -> Sh:
     """Return the sh text that writes the file `started_with()` after a start. It needs `process.functions`."""
-    paths = shlex.join([*_list_settings_files(site), *_list_scripts(site)])
-    return _NOTE.format(
-        paths=paths, jaas=_JAAS, drop_ins=_DROP_INS, options=_FIND_OPTIONS, state=state_path(), file=started_with()
-    )
+    paths, file = [*_list_settings_files(site), *_list_scripts(site)], started_with()
+    # An incomplete file would show changes that did not happen.
+    return sh(rt"""
+note_files() {{
+  for _file in {paths} "$conf"/{Sh(_JAAS)} {_DROP_INS}/*.conf; do
+    [ -f "$_file" ] || continue
+    _options=$({_FIND_OPTIONS}) && _sum=$(sha256sum < "$_file") && _time=$(stat -L -c %.Y "$_file") || return
+    echo "started_with=${{_sum%% *}} $_time ,$_options $_file"
+  done
+}}
+mkdir -p {state_path()} && (umask 077; note_files > {file}.new) && mv -f {file}.new {file} || rm -f {file}
+""")
 
 
 def read_paths(site: Site) -> list[str]:

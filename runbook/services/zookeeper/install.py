@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change, ChangePayload
 from runbook.engine.checks import CheckOutcome, Precondition
@@ -47,15 +47,18 @@ autopurge.snapRetainCount=30
 admin.enableServer=false
 """
 
-# The installation is prepared beside its place and renamed, so an interrupted one leaves no home. zkServer.sh reads
-# HOME/conf, which becomes a link to conf_dir. Files that exist there are kept.
-_INSTALL = r"""
+
+def _build_install_script(site: Site, archive: Upload) -> Sh:
+    # The installation is prepared beside its place and renamed, so an interrupted one leaves no home. zkServer.sh reads
+    # HOME/conf, which becomes a link to conf_dir. Files that exist there are kept.
+    environment = sh(t"ZOO_LOG_DIR={site.zookeeper.log_dir}\nZOOPIDFILE={pid_file(site)}\n")
+    return sh(rt"""
 set -e
 user=$(member_user); parent=${{home%/*}}/
 mkdir -p "$parent"; stage=$(mktemp -d "$parent.runbook.XXXXXX")
 trap 'rm -rf "$stage"' EXIT
 trap 'exit 1' HUP INT TERM
-{main}tar -xzf {archive} -C "$stage" --strip-components=1 --no-same-owner
+{MAIN}tar -xzf {archive.remote} -C "$stage" --strip-components=1 --no-same-owner
 chmod -R go-w,a+rX "$stage"
 staged() {{ case $1 in ("$home"/*) echo "$stage${{1#"$home"}}";; (*) echo "$1";; esac; }}
 c=$(staged "$conf"); mkdir -p "$c" "$stage/conf"
@@ -64,15 +67,15 @@ if [ "$conf" != "$home/conf" ]; then
   mv "$stage/conf" "$stage/conf.dist"; ln -s "$conf" "$stage/conf"
 fi
 write_new() {{ [ -e "$c/$1" ] || {{ base64 -d > "$c/.new"; mv "$c/.new" "$c/$1"; }}; }}
-write_new zoo.cfg {zoo_cfg}
-write_new zookeeper-env.sh {environment}
+write_new zoo.cfg {heredoc(_ZOO_CFG)}
+write_new zookeeper-env.sh {heredoc(environment.encode())}
 for d in "$data" "$logs" "${{pids%/*}}"; do
   d=$(staged "$d"); [ -d "$d" ] || {{ mkdir -p "$d"; chown "$user" "$d"; }}
 done
-echo {sha256} > "$stage/{marker}"
+echo {archive.sha256} > "$stage/{MARKER}"
 sync
 mv -T "$stage" "$home"
-"""
+""")
 
 
 @dataclass(frozen=True)
@@ -165,15 +168,7 @@ class Installation(FactStep):
 
     def script(self, change: Change) -> str:
         """Return the sh text that unpacks the archive to `home`, and creates missing settings and directories."""
-        environment = f"ZOO_LOG_DIR={quote(self.site.zookeeper.log_dir)}\nZOOPIDFILE={quote(pid_file(self.site))}\n"
-        return process.functions(self.site) + _INSTALL.format(
-            archive=quote(self._upload.remote),
-            main=MAIN,
-            zoo_cfg=heredoc(_ZOO_CFG),
-            environment=heredoc(environment.encode()),
-            sha256=self._upload.sha256,
-            marker=MARKER,
-        )
+        return process.functions(self.site) + _build_install_script(self.site, self._upload)
 
 
 @dataclass(frozen=True)

@@ -1,10 +1,9 @@
 """The daemon of a member: when it must restart, as which user, and whether zkServer.sh or a unit starts it."""
 
-import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, quote, sh
 from runbook.cluster.daemon import BY_HAND
 from runbook.engine.change import Change
 from runbook.engine.diff import Differences, before_after
@@ -84,16 +83,16 @@ WRITTEN_TOGETHER = 2.0
 
 
 # A stopped member is started by the unit that would start this installation at boot, if there is one.
-_CHOOSE_UNIT = rf"""
+_CHOOSE_UNIT = sh(rt"""
 running=$(running_unit); unit=$running
 pid_of >/dev/null || for f in /etc/systemd/system/*.wants/*.service; do
   case ${{f##*/}} in
     (zookeeper.service|zookeeper-server.service) ;;
-    (*) grep -qsE '^{START_COMMAND}' "$f" || continue;;
+    (*) grep -qsE {"^" + START_COMMAND} "$f" || continue;;
   esac
   ! grep -qsF -e "$home/bin/zkServer.sh" -e "$conf/" "$f" || unit=${{f##*/}}
 done
-"""
+""")
 
 # The variables come from a process of the member's user, so only that user's shell gets them, and no command line does.
 # zkServer.sh is given zoo.cfg if it would read another one.
@@ -106,14 +105,7 @@ config=$conf/zoo.cfg
 [ -d "$home/conf" ] && [ "$(readlink -f "$home/conf/zoo.cfg")" != "$(readlink -f "$config")" ] || config=
 """
 
-# They end with the process, and may contain secrets. So the host keeps them for a rollback, and the journal does not.
-# Release 0.5.0 kept them in the backup of its record. A member that the runbook has never stopped has none.
-_KEEP_VARIABLES = '(umask 077; printf %s "$inherited" > {kept}) || exit 1\n'
-_FORMER_VARIABLES = """\
-for kept in {kept} "$RUNBOOK_BACKUP/.rollback/zookeeper-variables"; do
-  [ ! -e "$kept" ] || inherited=$(cat "$kept") || exit 1
-done
-"""
+_VARIABLES_FILE = "zookeeper-variables"
 
 _START_UNIT = """\
 restart_unit() {
@@ -121,6 +113,24 @@ restart_unit() {
   systemctl restart "$unit" || { systemctl --no-pager --full -n 20 status "$unit" >&2; false; }
 }
 """
+
+
+def _save_variables() -> Sh:
+    """Return the sh text that keeps `$inherited` for a rollback.
+
+    The variables end with the process, and may contain secrets. So the host keeps them, and the journal does not.
+    """
+    return sh(t'(umask 077; printf %s "$inherited" > {state_path(_VARIABLES_FILE)}) || exit 1\n')
+
+
+def _load_variables() -> Sh:
+    """Return the sh text that sets `$inherited` to what was kept. A member that the runbook never stopped has none."""
+    # Release 0.5.0 kept them in the backup of its record.
+    return sh(t"""\
+for kept in {state_path(_VARIABLES_FILE)} "$RUNBOOK_BACKUP/.rollback/zookeeper-variables"; do
+  [ ! -e "$kept" ] || inherited=$(cat "$kept") || exit 1
+done
+""")
 
 
 @dataclass(frozen=True)
@@ -254,30 +264,29 @@ class ManagedMember(MemberService):
         """Return the sh text that runs first: choose the unit, save or load the variables, create directories."""
         zookeeper = self.site.zookeeper
         text = _CHOOSE_UNIT + super()._prepare(change) + _INHERIT
-        kept = quote(state_path("zookeeper-variables"))
         if change.undo.is_rollback:
-            return f"{text}inherited=\n{_FORMER_VARIABLES.format(kept=kept)}"
-        text += f"inherited={quote(change.payload.shell)}\n"
+            return text + "inherited=\n" + _load_variables()
+        text += sh(t"inherited={quote(change.payload.shell)}\n")
         if change.undo.is_revocable and "stop" in change.actions:
-            text += _KEEP_VARIABLES.format(kept=kept)
+            text += _save_variables()
         elif change.undo.is_revocable:
-            text += _FORMER_VARIABLES.format(kept=kept)
+            text += _load_variables()
         if zookeeper.start_at_boot:
-            text += f"! has_own_unit || unit={UNIT}\n"
+            text += sh(t"! has_own_unit || unit={UNIT}\n")
         if starts(change):
             for directory in (zookeeper.pid_dir, zookeeper.log_dir):
-                text += make_directory(directory, '"$user"') + " || exit 1\n"
+                text += make_directory(directory, Sh('"$user"')) + " || exit 1\n"
         return text
 
-    def _command(self, action: str) -> str:
+    def _command(self, action: str) -> Sh:
         """Return the sh command that starts or stops the member: by its unit if any, else by zkServer.sh."""
         if action == "start":
-            unit, by_unit = "$unit", "restart_unit"
-            by_script = f'inheriting "$user" env LC_ALL={quote(self.locale)} {shlex.join(self.start)}'
+            unit, by_unit = Sh('"$unit"'), Sh("restart_unit")
+            by_script = sh(t'inheriting "$user" env LC_ALL={self.locale} {self.start}')
         else:
-            unit, by_unit = "$running", 'systemctl stop "$running"'
-            by_script = f'ZOOPIDFILE="$pids" {shlex.join(self.stop)}'
-        return f'if [ -n "{unit}" ]; then {by_unit}; else {by_script} ${{config:+"$config"}}; fi'
+            unit, by_unit = Sh('"$running"'), Sh('systemctl stop "$running"')
+            by_script = sh(t'ZOOPIDFILE="$pids" {self.stop}')
+        return sh(t'if [ -n {unit} ]; then {by_unit}; else {by_script} ${{config:+"$config"}}; fi')
 
     def script(self, change: Change) -> str:
         if not starts(change):

@@ -5,7 +5,7 @@ They decide as member.py does, but at the moment of the change.
 Sources: zkServer.sh and zkEnv.sh of 3.4.6 and 3.8.4; proc(5); systemd.unit(5) of systemd 219.
 """
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.services.zookeeper.config import PROCESS, pid_file, zoo_cfg_path
 from runbook.site import Site
 from runbook.steps import CommandService
@@ -27,12 +27,16 @@ config_of() {
 """
 """Defines the sh function `config_of PID`: the real path of the zoo.cfg of a process, which is its last argument."""
 
-# The rules are those of `member.unit_of` and `HostMember`.
-_MEMBER = r"""
-conf={conf}; home={home}; data={data}; logs={logs}; pids={pids}
+
+def _build_member_functions(site: Site) -> Sh:
+    # The rules are those of `member.unit_of` and `HostMember`.
+    zookeeper, pids = site.zookeeper, pid_file(site)
+    user = sh(t"echo {zookeeper.user}") if zookeeper.user else Sh("last_user")
+    return sh(rt"""
+conf={zookeeper.conf_dir}; home={zookeeper.home}; data={zookeeper.data_dir}; logs={zookeeper.log_dir}; pids={pids}
 member_processes() {{
-  for _pid in $(host_processes {process}); do
-    if _own=$(config_of "$_pid") && [ "$_own" = "$(readlink -f {zoo_cfg})" ]; then echo "$_pid"; fi
+  for _pid in $(host_processes {PROCESS}); do
+    if _own=$(config_of "$_pid") && [ "$_own" = "$(readlink -f {zoo_cfg_path(site)})" ]; then echo "$_pid"; fi
   done
 }}
 owner_of_newest() {{ _file=$(ls -td -- "$@" 2>/dev/null | head -n 1); [ -n "$_file" ] && stat -c %U "$_file"; }}
@@ -56,8 +60,8 @@ pid_of() {{
   for pid in $(member_processes); do unit_of "$pid" >/dev/null && echo "$pid" && return 0; done
   return 1
 }}
-has_own_unit() {{ grep -qsxF {own_unit} {unit_file}; }}
-"""
+has_own_unit() {{ grep -qsxF {OWN_UNIT} {UNIT_FILE}; }}
+""")
 
 
 def functions(site: Site) -> str:
@@ -71,22 +75,10 @@ def functions(site: Site) -> str:
     - `running_unit`: the systemd unit that started the process; it fails if there is none.
     - `has_own_unit`: whether the unit of `zookeeper.start_at_boot` exists.
     """
-    zookeeper = site.zookeeper
-    member = _MEMBER.format(
-        conf=quote(zookeeper.conf_dir),
-        home=quote(zookeeper.home),
-        data=quote(zookeeper.data_dir),
-        logs=quote(zookeeper.log_dir),
-        pids=quote(pid_file(site)),
-        zoo_cfg=quote(zoo_cfg_path(site)),
-        process=PROCESS,
-        user=f"echo {quote(zookeeper.user)}" if zookeeper.user else "last_user",
-        own_unit=quote(OWN_UNIT),
-        unit_file=UNIT_FILE,
-    )
-    return CommandService("zookeeper", (), (), pid_file(site), PROCESS).functions + CONFIG_OF + member
+    service = CommandService("zookeeper", (), (), pid_file(site), PROCESS)
+    return service.functions + CONFIG_OF + _build_member_functions(site)
 
 
-def make_directory(path: str, owner: str) -> str:
-    """Return the sh command that creates a directory if it is missing. `owner` is already quoted."""
-    return f"[ -d {quote(path)} ] || {{ mkdir -p {quote(path)} && chown {owner} {quote(path)}; }}"
+def make_directory(path: str, owner: str) -> Sh:
+    """Return the sh command that creates a directory if it is missing."""
+    return sh(t"[ -d {path} ] || {{ mkdir -p {path} && chown {owner} {path}; }}")

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.change import Change
 from runbook.errors import StepFailed
 from runbook.hosts.facts.files import FileText, RealPath
@@ -137,9 +137,9 @@ class MemberRestart:
         return add_foreign_gate(restart, waiting, f"the restart activates changes by others: {'; '.join(waiting)}")
 
     @property
-    def exports(self) -> str:
+    def exports(self) -> Sh:
         """The sh text that sets the inherited variables. It may contain secrets."""
-        return "".join(f"export {name}={quote(value)}\n" for name, value in self.inherited.items())
+        return Sh("").join(sh(t"export {name}={value}\n") for name, value in self.inherited.items())
 
 
 def _read_launch(member: HostMember, process: ProcessDetails) -> Launch:

@@ -4,7 +4,7 @@ import posixpath
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import sh
 from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.change import Change
 from runbook.engine.diff import Differences
@@ -102,7 +102,7 @@ class MemberPaths(SafePaths):
         """Return the sh text that corrects owners and modes. It gives dataDir to the member's user, not to root."""
         data_dir = self.site.zookeeper.data_dir
         others = tuple(action for action in change.actions if action != f"owner of {data_dir}")
-        owner = f'chown "$(member_user)" {quote(data_dir)} || exit 1\n' if others != change.actions else ""
+        owner = sh(t'chown "$(member_user)" {data_dir} || exit 1\n') if others != change.actions else ""
         return process.functions(self.site) + owner + super().script(replace(change, actions=others))
 
 
