@@ -11,7 +11,7 @@ from pathlib import PurePosixPath
 from typing import Self, cast
 
 from runbook._util.chunks import ChunkReader
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook._util.wording import first, plural
 from runbook.errors import BackupError, BecomeFailed, HostUnreachable, StepFailed
 
@@ -82,10 +82,10 @@ def checked(chunks: Iterable[bytes], name: str, observe: Observer = lambda membe
     yield from pending
 
 
-def list_script(paths: str, excluded: Iterable[str] = ()) -> str:
+def list_script(paths: Sh, excluded: Iterable[str] = ()) -> Sh:
     """Return the sh text that lists, for `counted`, all that tar must pack of `paths`, which are words of sh."""
-    tests = "".join(f" ! -path {quote(path)}" for path in excluded)
-    return f"find {paths} {_LAST} ! -type s{tests} -printf '%i,%C@ %p\\0' 2>/dev/null; printf '\\0'\n"
+    tests = Sh("").join(sh(t" ! -path {path}") for path in excluded)
+    return sh(t"find {paths} {_LAST} ! -type s{tests} -printf '%i,%C@ %p\\0' 2>/dev/null; printf '\\0'\n")
 
 
 def counted(

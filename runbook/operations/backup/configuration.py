@@ -13,7 +13,7 @@ from typing import Any
 import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook._util.wording import first, plural
 from runbook.engine.change import Change
 from runbook.engine.diff import before_after, compare_values, unified_diff
@@ -60,17 +60,6 @@ _LINK = "link to "
 _MESOS = ("mesos", "mesos-master", "mesos-slave", "mesos-agent")
 _START_BLOCKS = (DROP_IN, *(AllowUnitStart(unit).path for unit in _MESOS[1:]))
 """Drop-ins that belong to a run in progress. Restored later, they would keep a daemon from starting."""
-_ARCHIVE = """\
-cd / || exit 1
-set --
-for p in {paths}; do if [ -e "$p" ] || [ -L "$p" ]; then set -- "$@" "$p"; fi; done
-for p in {followed}; do
-  [ -L "$p" ] && [ -e "$p" ] || continue
-  target=$(readlink -e "$p") && [ -n "$target" ] || {{ echo "readlink gave no target of $p" >&2; exit 1; }}
-  set -- "$@" "${{target#/}}"
-done
-{listing}tar -cf - --hard-dereference {excluded} -T /dev/null "$@"
-"""
 
 
 def known_paths(site: Site) -> tuple[str, ...]:
@@ -84,7 +73,7 @@ def known_paths(site: Site) -> tuple[str, ...]:
     )
 
 
-def archive_script(site: Site, more: Iterable[str] = ()) -> str:
+def archive_script(site: Site, more: Iterable[str] = ()) -> Sh:
     """Return the sh text that prints the archive of the known paths, and of `more`.
 
     It follows the links in `more`, and conf_dir, which Hadoop's distribution makes one.
@@ -95,10 +84,20 @@ def archive_script(site: Site, more: Iterable[str] = ()) -> str:
     paths += (
         path for path in more if not is_below(PurePosixPath(path), {*known, *more} - {path}) and path not in known
     )
-    excluded = " ".join(f"--exclude={quote(path.lstrip('/'))}" for path in _START_BLOCKS)
-    relative = " ".join(quote(path.lstrip("/")) for path in paths)
-    listing = list_script('"$@"', (path.lstrip("/") for path in _START_BLOCKS))
-    return _ARCHIVE.format(excluded=excluded, paths=relative, followed=" ".join(map(quote, more)), listing=listing)
+    relative, blocks = [path.lstrip("/") for path in paths], [path.lstrip("/") for path in _START_BLOCKS]
+    excluded = [sh(t"--exclude={path}") for path in blocks]
+    listing = list_script(Sh('"$@"'), blocks)
+    return sh(t"""\
+cd / || exit 1
+set --
+for p in {relative}; do if [ -e "$p" ] || [ -L "$p" ]; then set -- "$@" "$p"; fi; done
+for p in {more}; do
+  [ -L "$p" ] && [ -e "$p" ] || continue
+  target=$(readlink -e "$p") && [ -n "$target" ] || {{ echo "readlink gave no target of $p" >&2; exit 1; }}
+  set -- "$@" "${{target#/}}"
+done
+{listing}tar -cf - --hard-dereference {excluded} -T /dev/null "$@"
+""")
 
 
 @dataclass(frozen=True)

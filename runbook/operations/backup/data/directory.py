@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import PurePosixPath
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.hosts import Hosts
 from runbook.hosts.facts import Found, HostFacts
 from runbook.hosts.facts.containers import running_containers
@@ -35,72 +35,7 @@ WORK_STAGED, WORK_SWITCH = f"{WORK}/restoring", f"{WORK}/switching"
 _STAGED, _MARK = ".runbook-restoring", ".runbook-switching"
 _TRAILER = 1 << 14
 """Bytes after an archive that have the warnings of tar, filled up with zeros."""
-XATTRS = " ".join(["--xattrs", *(f"--xattrs-include={quote(pattern)}" for pattern in ATTRIBUTES)])
-
-# By default, headers have the time of access and tar's process id, as do the sparse formats after 0.0: an unchanged
-# directory would be stored again. tar 1.26 reads holes to find them, and prints nothing meanwhile, hence the beats.
-# Status 1 means that files changed, shrank or vanished while they were read. The mildest warnings come last.
-_ARCHIVE = """\
-pack() {{
-  {source}LC_ALL=C tar -cf - --numeric-owner --format=posix --sparse --sparse-version=0.0 {xattrs} \\
-    --pax-option=exthdr.name=%d/PaxHeaders/%f,delete=atime,delete=ctime \\
-    {operands} 2>&1 >&3 &
-  packer=$!
-  (
-    exec >/dev/null 3>&-
-    had=
-    while sleep 1 2>/dev/null && has=$(grep rchar "/proc/$packer/io" 2>/dev/null); do
-      [ "$has" = "$had" ] || beat
-      had=$has
-    done
-  ) &
-  watcher=$!
-  wait "$packer"; packed=$?
-  kill "$watcher" 2>/dev/null
-  [ "$packed" -le 1 ]
-}}
-{{ warnings=$(pack); }} 3>&1 || {{ printf '%s\\n' "$warnings" >&2; exit 2; }}
-{{
-  printf '%s\\n' "$warnings" | grep 'File shrank'
-  printf '%s\\n' "$warnings" | grep -v -e 'File shrank' -e 'file changed as we read it$' -e 'socket ignored$'
-  printf '%s\\n' "$warnings" | grep 'file changed as we read it$'
-  head -c {trailer} /dev/zero
-}} 2>/dev/null | head -c {trailer}
-"""
-# Without setfacl, all files would inherit the default ACL of the parent directory.
-_UNPACK = """\
-s={staged}
-rm -rf "$s" && mkdir -p "$s" || exit 1
-setfacl -b "$s" 2>/dev/null
-LC_ALL=C tar -xpf - --numeric-owner {xattrs} -C "$s" && cat >/dev/null && input_complete || {{ rm -rf "$s"; exit 1; }}
-"""
-_BEGIN = """\
-set -e
-cat >/dev/null
-d={directory}; s={staged}
-if [ -e "$d" ] && selinuxenabled 2>/dev/null; then chcon -R -h --reference="$d" "$s"; fi
-echo 'A restore of this directory has not finished. Run it again before you start the app.' > "$d{mark}"
-sync
-"""
-_SWAP = """\
-set -e
-cat >/dev/null
-d={directory}; s={staged}; aside={aside}
-[ -e "$s" ] || {{ echo "$s is gone" >&2; exit 1; }}
-while [ -e "$aside" ]; do aside=$aside+; done
-if [ -e "$d" ]; then mv -nT "$d" "$aside"; fi
-[ ! -e "$d" ] || {{ echo "$d could not be moved aside" >&2; exit 1; }}
-mv -T "$s" "$d"
-sync
-"""
-_PLACE = """\
-set -e
-cat >/dev/null
-d={directory}; s={staged}
-mv -nT "$s" "$d" || [ -e "$d" ]
-if [ -e "$s" ]; then rm -rf "$s"; echo "$d was created meanwhile, and is left as it is" >&2; exit 1; fi
-sync
-"""
+XATTRS = Sh(" ").join(["--xattrs", *(sh(t"--xattrs-include={pattern}") for pattern in ATTRIBUTES)])
 
 
 @dataclass(frozen=True)
@@ -172,14 +107,21 @@ class AppDirectory:
 
     def archive_script(self, *, listed: bool = False) -> str:
         """Return the sh text that prints the list of its files if `listed`, its archive, and then the warnings."""
-        archive = build_archive_script(f"--exclude='{WORK}*' -C {quote(self.path)} .")
+        archive = build_archive_script(sh(t"--exclude={WORK + '*'} -C {self.path} ."))
         if not listed:
             return archive
-        return f"cd {quote(self.path)} || exit 1\n" + list_script(".", [f"*/{WORK}*"]) + archive
+        listing = list_script(Sh("."), [f"*/{WORK}*"])
+        return sh(t"cd {self.path} || exit 1\n{listing}{archive}")
 
     def unpack_script(self) -> str:
         """Return the sh text that unpacks its input into `staged`."""
-        return _UNPACK.format(staged=quote(self.staged.path), xattrs=XATTRS)
+        # Without setfacl, all files would inherit the default ACL of the parent directory.
+        return sh(t"""\
+s={self.staged.path}
+rm -rf "$s" && mkdir -p "$s" || exit 1
+setfacl -b "$s" 2>/dev/null
+LC_ALL=C tar -xpf - --numeric-owner {XATTRS} -C "$s" && cat >/dev/null && input_complete || {{ rm -rf "$s"; exit 1; }}
+""")
 
     def name_former(self, now: datetime) -> str:
         """Return the path at which a restore at this time keeps the former content."""
@@ -187,24 +129,47 @@ class AppDirectory:
 
     def mark_script(self) -> str:
         """Return the sh text that gives `staged` the directory's SELinux label, and creates the switch marker."""
-        return _BEGIN.format(directory=quote(self.path), staged=quote(self.staged.path), mark=_MARK)
+        return sh(t"""\
+set -e
+cat >/dev/null
+d={self.path}; s={self.staged.path}
+if [ -e "$d" ] && selinuxenabled 2>/dev/null; then chcon -R -h --reference="$d" "$s"; fi
+echo 'A restore of this directory has not finished. Run it again before you start the app.' > "$d{_MARK}"
+sync
+""")
 
     def swap_script(self, now: datetime) -> str:
         """Return the sh text that moves the directory aside, and `staged` into its place."""
-        aside = quote(self.name_former(now))
-        return _SWAP.format(directory=quote(self.path), staged=quote(self.staged.path), aside=aside)
+        return sh(t"""\
+set -e
+cat >/dev/null
+d={self.path}; s={self.staged.path}; aside={self.name_former(now)}
+[ -e "$s" ] || {{ echo "$s is gone" >&2; exit 1; }}
+while [ -e "$aside" ]; do aside=$aside+; done
+if [ -e "$d" ]; then mv -nT "$d" "$aside"; fi
+[ ! -e "$d" ] || {{ echo "$d could not be moved aside" >&2; exit 1; }}
+mv -T "$s" "$d"
+sync
+""")
 
     def place_script(self) -> str:
         """Return the sh text that renames `staged` to this path, and fails if the path exists."""
-        return _PLACE.format(directory=quote(self.path), staged=quote(self.staged.path))
+        return sh(t"""\
+set -e
+cat >/dev/null
+d={self.path}; s={self.staged.path}
+mv -nT "$s" "$d" || [ -e "$d" ]
+if [ -e "$s" ]; then rm -rf "$s"; echo "$d was created meanwhile, and is left as it is" >&2; exit 1; fi
+sync
+""")
 
     def unmark_script(self) -> str:
         """Return the sh text that removes the switch marker, once all directories are switched."""
-        return f"cat >/dev/null\nrm -f {quote(self.path + _MARK)}\n"
+        return sh(t"cat >/dev/null\nrm -f {self.path + _MARK}\n")
 
     def label_script(self) -> str:
         """Return the sh text that gives `staged` the SELinux type that containers may use."""
-        return f"cat >/dev/null\nchcon -R -h -t {TYPE} {quote(self.staged.path)}\n"
+        return sh(t"cat >/dev/null\nchcon -R -h -t {TYPE} {self.staged.path}\n")
 
     def examine(self, hosts: Hosts, reading: HostFacts | None = None) -> DirectoryState:
         """Return the directory's state, with any traces of a restore; by default, from a new reading of its host.
@@ -261,12 +226,42 @@ def _list_state_facts(resolved: str) -> list[AnyFact]:
     return [*beside, FileText(f"{resolved}/{WORK_SWITCH}"), Disk(resolved), FileText(MOUNTS)]
 
 
-def build_archive_script(operands: str, source: str = "") -> str:
+def build_archive_script(operands: Sh, source: Sh | None = None) -> Sh:
     """Return the sh text that prints the archive of what these words select for tar, and then the warnings.
 
-    `source`: the beginning of a pipeline that gives tar its input.
+    `source`: a command whose output is the input of tar.
     """
-    return _ARCHIVE.format(operands=operands, source=source, xattrs=XATTRS, trailer=_TRAILER)
+    feed = sh(t"{source} | ") if source else Sh("")
+    # By default, headers have the time of access and tar's process id, as do the sparse formats after 0.0: an unchanged
+    # directory would be stored again. tar 1.26 reads holes to find them, and prints nothing meanwhile, hence the beats.
+    # Status 1 means that files changed, shrank or vanished while they were read. The mildest warnings come last.
+    return sh(t"""\
+pack() {{
+  {feed}LC_ALL=C tar -cf - --numeric-owner --format=posix --sparse --sparse-version=0.0 {XATTRS} \\
+    --pax-option=exthdr.name=%d/PaxHeaders/%f,delete=atime,delete=ctime \\
+    {operands} 2>&1 >&3 &
+  packer=$!
+  (
+    exec >/dev/null 3>&-
+    had=
+    while sleep 1 2>/dev/null && has=$(grep rchar "/proc/$packer/io" 2>/dev/null); do
+      [ "$has" = "$had" ] || beat
+      had=$has
+    done
+  ) &
+  watcher=$!
+  wait "$packer"; packed=$?
+  kill "$watcher" 2>/dev/null
+  [ "$packed" -le 1 ]
+}}
+{{ warnings=$(pack); }} 3>&1 || {{ printf '%s\\n' "$warnings" >&2; exit 2; }}
+{{
+  printf '%s\\n' "$warnings" | grep 'File shrank'
+  printf '%s\\n' "$warnings" | grep -v -e 'File shrank' -e 'file changed as we read it$' -e 'socket ignored$'
+  printf '%s\\n' "$warnings" | grep 'file changed as we read it$'
+  head -c {_TRAILER} /dev/zero
+}} 2>/dev/null | head -c {_TRAILER}
+""")
 
 
 def read_archive(session: SshSession, script: str, label: str, warnings: list[str]) -> Generator[bytes]:

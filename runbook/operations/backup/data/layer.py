@@ -5,7 +5,7 @@ from collections.abc import Collection, Generator, Iterable, Iterator
 from contextlib import closing, suppress
 from pathlib import PurePosixPath
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.errors import BackupError, StepFailed
 from runbook.hosts.facts.containers import AllContainers, ContainerDetails, InspectedContainer
@@ -53,15 +53,16 @@ def compare_layer(hosts: Hosts, backup: Backup, name: AppDirectory, owner: str) 
     return False
 
 
-def layer_script(root: str, paths: Iterable[PurePosixPath]) -> str:
+def layer_script(root: str, paths: Iterable[PurePosixPath]) -> Sh:
     """Return the sh text that prints the archive of relative paths below `root`, and then the warnings."""
-    names = " ".join(quote(f"./{path}" if path.name else ".") for path in sorted(paths))
-    operands = "--ignore-failed-read --no-recursion --null -T -"
-    return f"cd {quote(root)} || exit 1\n" + build_archive_script(operands, source=f"printf '%s\\0' {names} | ")
+    names = [f"./{path}" if path.name else "." for path in sorted(paths)]
+    operands = Sh("--ignore-failed-read --no-recursion --null -T -")
+    archive = build_archive_script(operands, source=sh(t"printf '%s\\0' {names}"))
+    return sh(t"cd {root} || exit 1\n{archive}")
 
 
-def export_script(container: str) -> str:
-    return f"docker export {quote(container)}\n"
+def export_script(container: str) -> Sh:
+    return sh(t"docker export {container}\n")
 
 
 def _select_members(chunks: Iterable[bytes], paths: Collection[PurePosixPath], name: str) -> Iterator[bytes]:

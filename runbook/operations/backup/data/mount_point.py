@@ -16,39 +16,65 @@ An empty `lost+found` stays in place: mklost+found(8) has reserved blocks for it
 from dataclasses import dataclass
 from datetime import datetime
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.hosts import Hosts
 from runbook.hosts.facts.disks import DiskUsage
 from runbook.hosts.facts.files import LinkEntries
 from runbook.operations.backup.data.directory import WORK, WORK_STAGED, WORK_SWITCH, XATTRS, AppDirectory
 from runbook.steps.labels import TYPE
 
-# The app can write to the directory, so root follows no link there.
-_PREPARE = """\
-d={directory}; w=$d/{work}; s=$d/{staged}; switch=$d/{switch}; out=$w/moving-aside
+_INVALIDATE = """\
+if [ -e "$switch" ]; then true > "$switch" && sync || exit 1; fi
+"""
+_PACK = sh(t"""\
+set -e
+rm -rf "$s" "$switch.new" "$w/attributes.tar" "$w/former.tar" "$w/packing" "$w/packed"
+for former in "$w"/before-restore-*; do
+  [ -d "$former" ] && [ ! -L "$former" ] || continue
+  packed=$w.${{former##*/}}
+  while [ -e "$packed.tar" ]; do packed=$packed+; done
+  (umask 077; tar -cf "$w/packing" --numeric-owner --format=posix --sparse {XATTRS} \\
+    --checkpoint=1000 --checkpoint-action=dot -C "$former" .) || {{
+    rm -f "$w/packing"
+    echo "the files are restored, but the former ones cannot be packed: move $w to another disk" >&2; exit 1
+  }}
+  sync
+  mv -T "$w/packing" "$packed.tar"
+  mv -T "$former" "$w/packed"
+  sync
+  rm -rf "$w/packed"
+done
+rmdir "$w"
+""")
+
+
+def _build_prepare_script(directory: str) -> Sh:
+    # The app can write to the directory, so root follows no link there.
+    return sh(t"""\
+d={directory}; w=$d/{WORK}; s=$d/{WORK_STAGED}; switch=$d/{WORK_SWITCH}; out=$w/moving-aside
 for path in "$w" "$s" "$switch" "$switch.new" "$out" "$w/attributes.tar" "$w/former.tar"; do
   [ ! -L "$path" ] || {{ echo "$path is a symbolic link: remove it" >&2; exit 1; }}
 done
 [ -d "$w" ] || mkdir -m 700 "$w" || exit 1
-"""
-_INVALIDATE = """\
-if [ -e "$switch" ]; then true > "$switch" && sync || exit 1; fi
-"""
-# `find` passes the names in batches. Its dots show that it makes progress.
-_SWAP = """\
+""")
+
+
+def _build_swap_script(aside: str, digest: str) -> Sh:
+    # `find` passes the names in batches. Its dots show that it makes progress.
+    return sh(t"""\
 set -e
 cat >/dev/null
 aside={aside}; digest={digest}
 [ -d "$s" ] || {{ echo "$s is gone" >&2; exit 1; }}
 entries() {{
   from=$1; shift
-  find "$from" -mindepth 1 -maxdepth 1 ! -name '{work}*' ! '(' -name lost+found -type d -empty ')' "$@"
+  find "$from" -mindepth 1 -maxdepth 1 ! -name {WORK + "*"} ! '(' -name lost+found -type d -empty ')' "$@"
 }}
 move() {{ entries "$1" -printf . -exec mv -n -t "$2" -- {{}} +; }}
-pack_attributes() {{ tar -cf - --numeric-owner --format=posix {xattrs} --no-recursion -C "$1" . > "$2"; }}
+pack_attributes() {{ tar -cf - --numeric-owner --format=posix {XATTRS} --no-recursion -C "$1" . > "$2"; }}
 set_attributes() {{
   setfacl -b "$1" 2>/dev/null || true
-  tar -xpf - --numeric-owner {xattrs} -C "$1" < "$2"
+  tar -xpf - --numeric-owner {XATTRS} -C "$1" < "$2"
 }}
 if [ "$(cat "$switch" 2>/dev/null)" != "$digest" ]; then
   pack_attributes "$s" "$w/attributes.tar"
@@ -81,27 +107,7 @@ set_attributes "$d" "$w/attributes.tar"
 sync
 rm "$switch"
 sync
-"""
-_PACK = """\
-set -e
-rm -rf "$s" "$switch.new" "$w/attributes.tar" "$w/former.tar" "$w/packing" "$w/packed"
-for former in "$w"/before-restore-*; do
-  [ -d "$former" ] && [ ! -L "$former" ] || continue
-  packed=$w.${{former##*/}}
-  while [ -e "$packed.tar" ]; do packed=$packed+; done
-  (umask 077; tar -cf "$w/packing" --numeric-owner --format=posix --sparse {xattrs} \\
-    --checkpoint=1000 --checkpoint-action=dot -C "$former" .) || {{
-    rm -f "$w/packing"
-    echo "the files are restored, but the former ones cannot be packed: move $w to another disk" >&2; exit 1
-  }}
-  sync
-  mv -T "$w/packing" "$packed.tar"
-  mv -T "$former" "$w/packed"
-  sync
-  rm -rf "$w/packed"
-done
-rmdir "$w"
-"""
+""")
 
 
 @dataclass(frozen=True)
@@ -127,21 +133,17 @@ class MountedDirectory(AppDirectory):
         return max(0, total - staged - packed)
 
     def label_script(self) -> str:
-        return f"{super().label_script()}chcon -t {TYPE} {quote(self.path)}\n"
+        return super().label_script() + sh(t"chcon -t {TYPE} {self.path}\n")
 
     def unpack_script(self) -> str:
         """Return the sh text that unpacks its input into `staged`. An earlier switch can then not be continued."""
-        return self._build_prepare_script() + _INVALIDATE + super().unpack_script()
+        return _build_prepare_script(self.path) + _INVALIDATE + super().unpack_script()
 
     def swap_script(self, now: datetime) -> str:
         """Return the sh text that moves the entries aside and those of `staged` in, or resumes such a switch."""
-        aside = quote(self.name_former(now))
-        swap = _SWAP.format(aside=aside, digest=quote(self.digest), work=WORK, xattrs=XATTRS)
-        return self._build_prepare_script() + swap + _PACK.format(xattrs=XATTRS)
+        swap = _build_swap_script(self.name_former(now), self.digest)
+        return _build_prepare_script(self.path) + swap + _PACK
 
     def unmark_script(self) -> str:
         """Return the sh text that packs what an interrupted restore has left, and removes the switch marker."""
-        return self._build_prepare_script() + _PACK.format(xattrs=XATTRS) + super().unmark_script()
-
-    def _build_prepare_script(self) -> str:
-        return _PREPARE.format(directory=quote(self.path), work=WORK, staged=WORK_STAGED, switch=WORK_SWITCH)
+        return _build_prepare_script(self.path) + _PACK + super().unmark_script()

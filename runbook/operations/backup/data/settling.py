@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.changing import begin_change
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Status
@@ -19,8 +19,11 @@ from runbook.places.place import Place
 COMMAND_SILENCE = 3600.0
 """Seconds for which a command may print nothing."""
 
-# The containers continue when the input ends, so also after a cut connection; and in any case when the time is up.
-_PAUSE = """\
+
+def pause_script(containers: Iterable[str], seconds: int) -> Sh:
+    """Return the sh text that pauses containers until its input ends, and for `seconds` at most."""
+    # The containers continue when the input ends, so also after a cut connection; and in any case when the time is up.
+    return sh(t"""\
 paused=
 resume() {{
   failed=0
@@ -29,20 +32,15 @@ resume() {{
 }}
 trap resume EXIT
 trap 'exit 1' HUP INT PIPE TERM
-for id in {ids}; do paused="$paused $id"; docker pause "$id" >/dev/null || exit 1; done
+for id in {list(containers)}; do paused="$paused $id"; docker pause "$id" >/dev/null || exit 1; done
 echo ready
 timeout {seconds} cat >/dev/null || :
-"""
+""")
 
 
-def pause_script(containers: Iterable[str], seconds: int) -> str:
-    """Return the sh text that pauses containers until its input ends, and for `seconds` at most."""
-    return _PAUSE.format(ids=" ".join(map(quote, containers)), seconds=seconds)
-
-
-def command_script(container: str) -> str:
+def command_script(container: str) -> Sh:
     """Return the sh text that runs its input in a container. So the command appears in no process list."""
-    return f"docker exec -i {quote(container)} sh -e\n"
+    return sh(t"docker exec -i {container} sh -e\n")
 
 
 def run_command(hosts: Hosts, owner: str, places: Sequence[Place]) -> float:
@@ -50,7 +48,8 @@ def run_command(hosts: Hosts, owner: str, places: Sequence[Place]) -> float:
 
     Return when the first began, by the clock of its host. Raises BackupError, and the errors of `write_stream`.
     """
-    command = f"{{\n{hosts.site.backups.before_copy[owner].command}\n}} </dev/null\n".encode()
+    text = Sh(hosts.site.backups.before_copy[owner].command)
+    command = sh(t"{{\n{text}\n}} </dev/null\n").encode()
     label, began = f"the command of {owner} before its copy", []
     for host, containers in _find_running(owner, places, "backups.before_copy").items():
         began.append(hosts.reading(host).need(Clock()).now)

@@ -4,7 +4,7 @@ import posixpath
 from dataclasses import dataclass
 from datetime import datetime
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.operations.backup.data.directory import AppDirectory, build_archive_script
 
 
@@ -23,7 +23,8 @@ class AppFile(AppDirectory):
 
     def archive_script(self, *, listed: bool = False) -> str:
         directory, name = posixpath.split(self.path)
-        return build_archive_script(f"-h --transform='s,.*,file,' -C {quote(directory)} {quote(f'./{name}')}")
+        member = f"./{name}"
+        return build_archive_script(sh(t"-h --transform='s,.*,file,' -C {directory} {member}"))
 
     def unpack_script(self) -> str:
         return self._as_directory.unpack_script()
@@ -34,5 +35,5 @@ class AppFile(AppDirectory):
     def place_script(self) -> str:
         return super().place_script() + self._build_tidy_script()
 
-    def _build_tidy_script(self) -> str:
-        return f"rmdir {quote(self._as_directory.staged.path)}\n"
+    def _build_tidy_script(self) -> Sh:
+        return sh(t"rmdir {self._as_directory.staged.path}\n")

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import msgspec
 
 from runbook._util.decoding import from_builtins
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.errors import BackupError
 from runbook.hosts.facts.docker import DockerInfo
 from runbook.hosts.facts.host import HostFacts
@@ -90,9 +90,9 @@ def locate_volume(host: HostFacts, name: str) -> str:
     return f"{root}/volumes/{name}/_data"
 
 
-def create_volume_script(name: str) -> str:
+def create_volume_script(name: str) -> Sh:
     """Return the sh text that creates a local volume of Docker, unless it exists."""
-    return f"cat >/dev/null\ndocker volume create --name {quote(name)}\n"
+    return sh(t"cat >/dev/null\ndocker volume create --name {name}\n")
 
 
 @dataclass(frozen=True)

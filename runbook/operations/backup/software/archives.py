@@ -8,7 +8,7 @@ from contextlib import closing
 from functools import partial
 
 from runbook._util.pipes import pipeline
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.hosts import UPLOAD_DEADLINE, Hosts
 from runbook.hosts.ssh.streams import read_stream
 from runbook.operations.backup.software.harvest import COUNT, Harvest
@@ -18,16 +18,6 @@ from runbook.operations.backup.software.parsing import parse_image, parse_zookee
 from runbook.services.zookeeper.install import MARKER
 from runbook.site import Site
 
-# Links are followed: those of Hadoop's distribution lead out of the directory. Only scripts, jars and the settings of
-# logging are taken. Other files, such as a copy of the settings, belong to one host and may contain passwords.
-_LISTED = r"""
-set -e; cd {home}
-files=$(find -L . \( {skipped} \) -prune -o -type f \( -path './bin/*' -o -name '*.jar' \) -print)
-listed() {{
-  printf '%s\n' "$files" | LC_ALL=C sort || return
-  for file in ./conf/log4j.properties ./conf/logback.xml; do [ ! -f "$file" ] || echo "$file"; done
-}}
-"""
 # The shell's own list of the main files does not depend on `find`.
 _DIGEST = (
     pipeline("listed", r"xargs -d '\n' sha256sum", "sha256sum")
@@ -35,20 +25,8 @@ _DIGEST = (
 )
 _ARCHIVE = pipeline("listed", "tar -czhf - --hard-dereference --transform='s,^[.],zookeeper,' -T -") + "\n"
 
-_INSTALLED = r"""
-set -e; cd /
-paths=$({listing})
-files=$(printf '%s\n' "$paths" | while IFS= read -r path; do [ ! -f ".$path" ] || printf '%s\n' ".$path"; done)
-[ -n "$files" ] || {{ echo 'none of its files was found' >&2; exit 1; }}
-listed() {{ printf '%s\n' "$files" | LC_ALL=C sort -u; }}
-"""
 _INSTALLED_DIGEST = pipeline("listed", r"xargs -d '\n' sha256sum", "sha256sum") + "\n"
 _INSTALLED_ARCHIVE = pipeline("listed", "tar -chf - --hard-dereference -T -", "gzip -1") + "\n"
-
-_IMAGE = """\
-docker save {name} || exit
-[ "$(docker inspect --type image -f '{{{{.Id}}}}' {name})" = {id} ] || {{ echo the tag was moved >&2; exit 1; }}
-"""
 
 
 def zookeeper_file(version: str) -> str:
@@ -60,9 +38,19 @@ def zookeeper_scripts(site: Site) -> tuple[str, str]:
     zookeeper = site.zookeeper
     own = (zookeeper.conf_dir, zookeeper.data_dir, zookeeper.log_dir, zookeeper.pid_dir)
     inside = [f".{path.removeprefix(zookeeper.home)}" for path in own if path.startswith(f"{zookeeper.home}/")]
-    tests = [f"-path {quote(path)}" for path in dict.fromkeys(["./conf", "./conf.dist", "./logs", *inside])]
-    tests += [f"-name {quote(name)}" for name in (MARKER, "version-2", "myid", "*.out", "*.pid")]
-    listed = _LISTED.format(home=quote(zookeeper.home), skipped=" -o ".join(tests))
+    tests = [sh(t"-path {path}") for path in dict.fromkeys(["./conf", "./conf.dist", "./logs", *inside])]
+    tests += [sh(t"-name {name}") for name in (MARKER, "version-2", "myid", "*.out", "*.pid")]
+    skipped = Sh(" -o ").join(tests)
+    # Links are followed: those of Hadoop's distribution lead out of the directory. Only scripts, jars and the settings
+    # of logging are taken. Other files, such as a copy of the settings, belong to one host and may contain passwords.
+    listed = sh(rt"""
+set -e; cd {zookeeper.home}
+files=$(find -L . \( {skipped} \) -prune -o -type f \( -path './bin/*' -o -name '*.jar' \) -print)
+listed() {{
+  printf '%s\n' "$files" | LC_ALL=C sort || return
+  for file in ./conf/log4j.properties ./conf/logback.xml; do [ ! -f "$file" ] || echo "$file"; done
+}}
+""")
     return listed + _DIGEST, listed + _ARCHIVE
 
 
@@ -74,7 +62,13 @@ def save_zookeeper(harvest: Harvest, hosts: Hosts, host: str, version: str) -> N
 
 def installed_scripts(files: InstalledFiles) -> tuple[str, str]:
     """Return the sh texts that print a digest of installed files, and an archive of them. Links become copies."""
-    listed = _INSTALLED.format(listing=files.listing)
+    listed = sh(rt"""
+set -e; cd /
+paths=$({files.listing})
+files=$(printf '%s\n' "$paths" | while IFS= read -r path; do [ ! -f ".$path" ] || printf '%s\n' ".$path"; done)
+[ -n "$files" ] || {{ echo 'none of its files was found' >&2; exit 1; }}
+listed() {{ printf '%s\n' "$files" | LC_ALL=C sort -u; }}
+""")
     return listed + _INSTALLED_DIGEST, listed + _INSTALLED_ARCHIVE
 
 
@@ -94,8 +88,12 @@ def _save_files(harvest: Harvest, hosts: Hosts, host: str, file: str, title: str
             harvest.add(file, identity, stream, parser, host, **{COUNT: len(listed)})
 
 
-def image_script(image: UsedImage) -> str:
-    return _IMAGE.format(name=quote(image.tag or image.id), id=quote(image.id))
+def image_script(image: UsedImage) -> Sh:
+    name = image.tag or image.id
+    return sh(t"""\
+docker save {name} || exit
+[ "$(docker inspect --type image -f '{{{{.Id}}}}' {name})" = {image.id} ] || {{ echo the tag was moved >&2; exit 1; }}
+""")
 
 
 def save_image(harvest: Harvest, hosts: Hosts, host: str, image: UsedImage) -> None:

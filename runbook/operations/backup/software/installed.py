@@ -6,11 +6,11 @@ Sources: dpkg-query(1); Debian's package `libzookeeper-java`, which has its jars
 import re
 from dataclasses import dataclass
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 
 # A JVM keeps the jars of its class path open. grep and find also fail for a process that has just ended, so only their
 # output shows that they work.
-_JARS = r"""
+_JARS = Sh(r"""
 counts=$(grep -cs 'org[.]apache[.]zookeeper[.]server[.]' /proc/[0-9]*/cmdline) || true
 [ -n "$counts" ] || { echo 'grep could not search the processes' >&2; exit 1; }
 descriptors=$(for count in $counts; do [ "${count##*:}" = 0 ] || echo "${count%/*}/fd"; done)
@@ -19,7 +19,7 @@ jars=$(find $descriptors -lname '*.jar' -printf '%l\n' 2>/dev/null) || true
 [ -n "$jars" ] || { echo 'find listed no jar of the running ZooKeeper' >&2; exit 1; }
 printf '%s\n' "$jars"
 printf '%s\n' /usr/share/java/zookeeper*.jar
-"""
+""")
 
 
 @dataclass(frozen=True, order=True)
@@ -28,11 +28,11 @@ class InstalledFiles:
 
     item: str
     version: str
-    listing: str
+    listing: Sh
 
     @classmethod
     def of_package(cls, name: str, version: str) -> InstalledFiles:
-        return cls(f"package {name}", version, f"dpkg-query -L {quote(name)}")
+        return cls(f"package {name}", version, sh(t"dpkg-query -L {name}"))
 
     @classmethod
     def of_java(cls, home: str) -> InstalledFiles:
@@ -40,7 +40,7 @@ class InstalledFiles:
 
         So only the walk without them can report an error of the disk.
         """
-        listing = f"find -H {quote(home)} -type f || exit; find -L {quote(home)} -type f 2>/dev/null || true"
+        listing = sh(t"find -H {home} -type f || exit; find -L {home} -type f 2>/dev/null || true")
         return cls("Java", home.strip("/"), listing)
 
     @classmethod

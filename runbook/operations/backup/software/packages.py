@@ -17,7 +17,7 @@ from typing import IO
 from runbook._util.hashing import file_sha256, sha256
 from runbook._util.paths import open_regular
 from runbook._util.pipes import pipeline
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import sh
 from runbook.engine.hosts import Hosts
 from runbook.errors import StepFailed
 from runbook.events import Note, emit_note
@@ -86,13 +86,13 @@ _EXISTING = r"""while IFS= read -r file; do [ ! -f "$file" ] || printf '%s\0' "$
 def originals_script(packages: Collection[PackageInUse]) -> str:
     """Return the sh text that prints a tar archive of the original files that a host can get, named by their builds."""
     wanted = "".join(f" {package.build}={package}" for package in sorted(packages))
-    return f"wanted={quote(wanted)}; artifacts={quote(state_path('artifacts'))}{_ORIGINALS}"
+    return sh(t"wanted={wanted}; artifacts={state_path('artifacts')}") + _ORIGINALS
 
 
 def files_script(paths: Collection[str]) -> str:
     """Return the sh text that prints a tar archive of those of these files that exist."""
     names = heredoc(b"".join(os.fsencode(path) + b"\n" for path in paths))
-    return pipeline(f"base64 -d {names}", _EXISTING, "tar -chPf - --hard-dereference --null -T -") + "\n"
+    return pipeline(sh(t"base64 -d {names}"), _EXISTING, "tar -chPf - --hard-dereference --null -T -") + "\n"
 
 
 def save_packages(harvest: Harvest, hosts: Hosts, holders: Mapping[PackageInUse, Sequence[str]]) -> None:

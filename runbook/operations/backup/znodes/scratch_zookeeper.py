@@ -14,7 +14,7 @@ from kazoo.exceptions import KazooException
 from kazoo.handlers.threading import KazooTimeoutError
 
 from runbook._util.concurrency import poll
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.hosts import Hosts
 from runbook.errors import ServiceError, StepFailed
 from runbook.hosts.facts.processes import ProcessDetails
@@ -33,12 +33,15 @@ PORTS = range(20_000, 30_000)
 SESSION = 30.0
 START = 120.0
 
-# It runs as the member's user, who chose the program and the classes. `exec` keeps the process id, so that the trap
-# ends the server and not only runuser.
-_SERVER = r"""
-owner={owner}
-listens() {{ ss -ltn | grep -q ':{port} '; }}
-! listens || {{ echo "port {port}, chosen at random, is in use" >&2; exit 1; }}
+
+def server_script(site: Site, member: ProcessDetails, port: int) -> str:
+    """Return the sh text that runs the server until its standard input ends (`streams.serving`)."""
+    java = _build_java_command(member.program.removesuffix(" (deleted)"), member)
+    # It runs as the member's user, who chose the program and the classes. `exec` keeps the process id, so that the trap
+    # ends the server and not only runuser.
+    server = sh(rt"""
+owner={member.user}
+{_build_port_check(port)}
 scratch=$(mktemp -d "${{TMPDIR:-/var/tmp}}/runbook-proof.XXXXXX") || exit 1
 end() {{ as_user "$owner" sh -c 'kill -9 "$(cat "$1/pid")"' sh "$scratch" 2>/dev/null; wait; rm -rf "$scratch"; }}
 trap end EXIT
@@ -55,18 +58,31 @@ until listens; do
 done
 echo ready
 cat >/dev/null
-"""
+""")
+    return process.functions(site) + server
 
-# In a container of its own from the member's image: in that of the member it would count against its limit of memory.
-_CONTAINER = r"""
-listens() {{ ss -ltn | grep -q ':{port} '; }}
-! listens || {{ echo "port {port}, chosen at random, is in use" >&2; exit 1; }}
+
+def container_script(member: DaemonContainer, port: int) -> Sh:
+    """Return the sh text that runs the server from a member's image, with its read-only mounts, until stdin ends."""
+    assert member.details is not None
+    assert member.process is not None
+    shared = {
+        inner: outer for inner, outer in member.details.mounts.items() if outer not in member.details.writable_paths
+    }
+    volumes = (f"{outer}:{inner}:ro" for inner, outer in shared.items())
+    image, mounts = member.details.image_id, [sh(t"-v {volume}") for volume in volumes]
+    settings = f"dataDir=/runbook-proof clientPort={port} clientPortAddress=127.0.0.1 tickTime=2000"
+    java = _build_java_command(member.process.arguments[0], member.process)
+    # In a container of its own from the member's image: in that of the member it would count against its limit of
+    # memory.
+    return sh(rt"""
+{_build_port_check(port)}
 name=runbook-proof-{port}-$$
 trap 'docker rm -f -v "$name" >/dev/null 2>&1' EXIT
 trap 'exit 1' HUP INT PIPE TERM
 docker run -d --name "$name" --net host --user 0 --log-driver json-file -v /runbook-proof -w /runbook-proof {mounts} \
   --entrypoint sh {image} -c 'for line in $1; do echo "$line"; done > scratch.cfg && shift && exec "$@"' sh \
-  'dataDir=/runbook-proof clientPort={port} clientPortAddress=127.0.0.1 tickTime=2000' \
+  {settings} \
   {java} -Dzookeeper.admin.enableServer=false -Dzookeeper.forceSync=no \
   org.apache.zookeeper.server.ZooKeeperServerMain scratch.cfg </dev/null >/dev/null || exit 1
 until listens; do
@@ -75,32 +91,22 @@ until listens; do
 done
 echo ready
 cat >/dev/null
-"""
+""")
 
 
-def server_script(site: Site, member: ProcessDetails, port: int) -> str:
-    """Return the sh text that runs the server until its standard input ends (`streams.serving`)."""
-    java = _build_java_command(member.program.removesuffix(" (deleted)"), member)
-    return process.functions(site) + _SERVER.format(owner=quote(member.user), java=java, port=port)
+def _build_port_check(port: int) -> Sh:
+    """Return the sh text that defines `listens`, and exits if the port is in use."""
+    pattern = f":{port} "
+    return sh(t"""\
+listens() {{ ss -ltn | grep -q {pattern}; }}
+! listens || {{ echo "port {port}, chosen at random, is in use" >&2; exit 1; }}""")
 
 
-def container_script(member: DaemonContainer, port: int) -> str:
-    """Return the sh text that runs the server from a member's image, with its read-only mounts, until stdin ends."""
-    assert member.details is not None
-    assert member.process is not None
-    shared = {
-        inner: outer for inner, outer in member.details.mounts.items() if outer not in member.details.writable_paths
-    }
-    mounts = " ".join(f"-v {quote(f'{outer}:{inner}:ro')}" for inner, outer in shared.items())
-    java = _build_java_command(member.process.arguments[0], member.process)
-    return _CONTAINER.format(port=port, mounts=mounts, image=quote(member.details.image_id), java=java)
-
-
-def _build_java_command(program: str, member: ProcessDetails) -> str:
+def _build_java_command(program: str, member: ProcessDetails) -> list[str]:
     classes = [value for option, value in pairwise(member.arguments) if option in ("-cp", "-classpath")]
     limits = [word for word in member.arguments if word.startswith("-Djute.maxbuffer=")]
     class_path = classes[-1] if classes else (member.variables or {}).get("CLASSPATH", "")
-    return " ".join(map(quote, [program, "-cp", class_path, *limits[-1:]]))
+    return [program, "-cp", class_path, *limits[-1:]]
 
 
 def _choose_server_script(hosts: Hosts, host: HostParameters, port: int) -> str:
