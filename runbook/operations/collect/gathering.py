@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook._util.wording import first
 from runbook.engine.probes import timed
 from runbook.operations.collect.sources import HostSource
@@ -39,18 +39,9 @@ collect() {
 }
 echo "zone=$(date +%z)"
 """
-# `limited COMMAND` gives a command half of its source's time. If that runs out, the source counts as timed out.
-_SOURCE = """\
-collect {name} >/dev/null 2>&1 <<'_SOURCE_' &
-limited() {{
-  timeout -k 1 "$(((seconds + 1) / 2))" "$@"
-  case $? in (124|137) late=124; echo "ended by its time limit: $*" >&2;; esac
-}}
-{{
-{text}
-}} </dev/null
-exit "${{late:-$?}}"
-_SOURCE_
+_PERIOD = """\
+begin=$(date -d "@$since" +%m%d%H:%M:%S); export begin
+end=$(date -d "@$until" +%m%d%H:%M:%S); export end
 """
 _END = r"""
 n=0
@@ -66,6 +57,24 @@ done
 """
 
 
+def _start_source(source: HostSource) -> Sh:
+    """Return the sh text that runs a source in the background."""
+    text = Sh(source.text.strip("\n"))
+    # `limited COMMAND` gives a command half of its source's time. If that runs out, the source counts as timed out.
+    return sh(t"""\
+collect {source.name} >/dev/null 2>&1 <<'_SOURCE_' &
+limited() {{
+  timeout -k 1 "$(((seconds + 1) / 2))" "$@"
+  case $? in (124|137) late=124; echo "ended by its time limit: $*" >&2;; esac
+}}
+{{
+{text}
+}} </dev/null
+exit "${{late:-$?}}"
+_SOURCE_
+""")
+
+
 def script(sources: Iterable[HostSource], variables: Mapping[str, object], seconds: int, most: int) -> str:
     """Return the sh text that runs `sources` at the same time and prints what each of them printed.
 
@@ -74,13 +83,9 @@ def script(sources: Iterable[HostSource], variables: Mapping[str, object], secon
     """
     sources = tuple(sources)
     settings = {**variables, "seconds": seconds, "most": most, "count": len(sources)}
-    exported = "".join(f"export {name}={quote(value)}\n" for name, value in settings.items())
-    period = "".join(
-        f'{name}=$(date -d "@${edge}" +%m%d%H:%M:%S); export {name}\n'
-        for name, edge in {"begin": "since", "end": "until"}.items()
-    )
-    started = "".join(_SOURCE.format(name=quote(source.name), text=source.text.strip("\n")) for source in sources)
-    return timed(exported + period + _BEGIN + started + _END)
+    exported = Sh("").join(sh(t"export {name}={value}\n") for name, value in settings.items())
+    started = Sh("").join(map(_start_source, sources))
+    return timed(exported + _PERIOD + _BEGIN + started + _END)
 
 
 @dataclass(frozen=True)

@@ -9,7 +9,7 @@ import posixpath
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.engine.hosts import Hosts
 from runbook.errors import RunbookError
 from runbook.hosts.facts.docker import LEAVE_STOPPED
@@ -158,13 +158,18 @@ done
 :
 """
 
-_LOGS = r"""
+
+def _build_log_script(*files: str) -> Sh:
+    """Return the sh text that prints the lines of the period from each file. A glob pattern must be `Sh`."""
+    return sh(rt"""
 for f in {files}; do
   [ -f "$f" ] && [ "$(stat -L -c %Y "$f")" -ge "$since" ] || continue
   echo "==> $f <=="
   tail -c 100000000 "$f" | awk -v begin="$begin" -v end="$end" "$window"
 done
-"""
+""")
+
+
 # Upstart adds no time to what a job prints.
 _UPSTART = r"""
 for job in zookeeper mesos-master mesos-slave marathon docker; do
@@ -174,10 +179,12 @@ for job in zookeeper mesos-master mesos-slave marathon docker; do
   tail -n 2000 "$f"
 done
 """
-_MESOS_LOGS = " ".join(
-    f'"${{{name}_logs:-/nonexistent}}"/*.log.INFO.*' for name in ("mesos", "mesos_master", "mesos_slave")
+_MESOS_LOGS = (
+    Sh('"${mesos_logs:-/nonexistent}"/*.log.INFO.*'),
+    Sh('"${mesos_master_logs:-/nonexistent}"/*.log.INFO.*'),
+    Sh('"${mesos_slave_logs:-/nonexistent}"/*.log.INFO.*'),
 )
-_IF_DOCKER = f"command -v docker >/dev/null 2>&1 || exit 0\n{LEAVE_STOPPED}"
+_IF_DOCKER = "command -v docker >/dev/null 2>&1 || exit 0\n" + LEAVE_STOPPED
 _DOCKER = r"""
 limited docker version; limited docker info; limited docker ps -a --no-trunc; limited docker images
 """
@@ -223,11 +230,11 @@ ALWAYS: tuple[HostSource, ...] = (
     HostSource("memory.txt", _MEMORY),
     HostSource("kernel.txt", _KERNEL),
     HostSource("journal.txt", _JOURNAL),
-    HostSource("messages.txt", _LOGS.format(files=" ".join(("/var/log/syslog.1", *SYSTEM_LOGS)))),
+    HostSource("messages.txt", _build_log_script("/var/log/syslog.1", *SYSTEM_LOGS)),
     HostSource("upstart.txt", _UPSTART),
-    HostSource("programs.txt", _LOGS.format(files='"$program_logs"/*.log')),
-    HostSource("mesos-logs.txt", _LOGS.format(files=_MESOS_LOGS)),
-    HostSource("zookeeper-logs.txt", _LOGS.format(files='"$zookeeper_logs"/*.log "$zookeeper_logs"/*.out')),
+    HostSource("programs.txt", _build_log_script(Sh('"$program_logs"/*.log'))),
+    HostSource("mesos-logs.txt", _build_log_script(*_MESOS_LOGS)),
+    HostSource("zookeeper-logs.txt", _build_log_script(Sh('"$zookeeper_logs"/*.log "$zookeeper_logs"/*.out'))),
     HostSource("configuration.txt", _CONFIGURATION),
     HostSource("docker.txt", _IF_DOCKER + _DOCKER),
     HostSource("containers.txt", _IF_DOCKER + _CONTAINERS),
@@ -261,7 +268,7 @@ def endpoints(site: Site, host: HostParameters) -> Iterator[tuple[str, str]]:
 def sources(site: Site, host: HostParameters) -> tuple[HostSource, ...]:
     def fetched(name: str, url: str) -> HostSource:
         protection = Protection.of_marathon(site) if name.startswith("marathon") else Protection.of_mesos(site)
-        arguments = f"-sS -g -m 15 --noproxy '*' -H 'Accept: application/json' {quote(url)}"
-        return HostSource(f"{name}.json", f"{protection.curl(arguments)}\n")
+        arguments = sh(t"-sS -g -m 15 --noproxy '*' -H 'Accept: application/json' {url}")
+        return HostSource(f"{name}.json", sh(t"{protection.curl(arguments)}\n"))
 
     return (*ALWAYS, *(fetched(name, url) for name, url in endpoints(site, host)))
