@@ -8,7 +8,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, sh
 from runbook.cluster.daemon import daemon_class
 from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Status
@@ -26,33 +26,6 @@ from runbook.site import HostParameters, Role, Site
 from runbook.site.roles import ROLES
 from runbook.steps import Command
 
-# A watchdog on the host ends the fault if this machine cannot. It starts first, and exits if its token is removed.
-# The last line waits for the fault: a busy process stops only when it is scheduled again.
-_BEGIN = """\
-: > {token} || exit 1
-(
-  trap '' HUP
-  n=0
-  while [ -e {token} ] && [ $n -lt {seconds} ]; do sleep 1; n=$((n+1)); done
-  [ -e {token} ] || exit 0
-  {end}
-  rm -f {token}
-) >/dev/null 2>&1 </dev/null &
-{begin} || exit 1
-for try in 1 2 3 4 5 6 7 8 9; do {present} && break; sleep 0.2; done
-"""
-_UNDO = """\
-absent() {{ (
-{absent}
-) >/dev/null 2>&1; }}
-absent && exit 0
-(
-{end}
-) >/dev/null
-absent || {{ echo "the fault is still there" >&2; exit 1; }}
-echo removed
-"""
-
 
 @dataclass(frozen=True)
 class InjectedFault:
@@ -62,23 +35,21 @@ class InjectedFault:
     """
 
     name: str
-    signs: Sequence[str]
-    begin: str
-    end: str
+    signs: Sequence[Sh]
+    begin: Sh
+    end: Sh
     functions: str = ""
 
     def begun(self, record: str, seconds: int) -> FactStep:
         """Return the step that causes the fault for at most `seconds`. `record` is the name of the record."""
-        present = " && ".join(self.signs)
-        begin = f"{MAIN}{self.begin}"
-        script = _BEGIN.format(
-            token=_quote_token_path(record), seconds=seconds, begin=begin, end=self.end, present=present
-        )
+        present = Sh(" && ").join(self.signs)
+        script = _build_begin_script(self, _name_token(record), seconds)
         return Command(self.name, self.functions + present, self.functions + script)
 
     def ended(self, record: str) -> Command:
-        absent = " && ".join(f"! {sign}" for sign in (f"[ -e {_quote_token_path(record)} ]", *self.signs))
-        script = f"{MAIN}{self.end}\nrm -f {_quote_token_path(record)}"
+        token = _name_token(record)
+        absent = Sh(" && ").join(sh(t"! {sign}") for sign in (sh(t"[ -e {token} ]"), *self.signs))
+        script = sh(t"{MAIN}{self.end}\nrm -f {token}")
         return Command(f"undo: {self.name}", self.functions + absent, self.functions + script)
 
     def undo(self, hosts: Hosts, host: str, record: str) -> StepResult:
@@ -88,8 +59,7 @@ class InjectedFault:
         ZooKeeper, and nothing must keep it in place.
         """
         step, began = self.ended(record), time.monotonic()
-        script = _UNDO.format(absent=step.probe_script, end=step.command)
-        output = hosts.only(host).run_recorded(step.label, script)[host]
+        output = hosts.only(host).run_recorded(step.label, _build_undo_script(step))[host]
         if output.ok:
             status, summary = (Status.CHANGED, "run") if output.stdout.strip() else (Status.OK, "")
         else:
@@ -97,8 +67,41 @@ class InjectedFault:
         return StepResult(host, step.label, status, summary, "", time.monotonic() - began)
 
 
-def _quote_token_path(record: str) -> str:
-    return quote(f"/run/runbook-drill-{record}")
+def _build_begin_script(fault: InjectedFault, token: str, seconds: int) -> Sh:
+    present = Sh(" && ").join(fault.signs)
+    # A watchdog on the host ends the fault if this machine cannot. It starts first, and exits if its token is removed.
+    # The last line waits for the fault: a busy process stops only when it is scheduled again.
+    return sh(t"""\
+: > {token} || exit 1
+(
+  trap '' HUP
+  n=0
+  while [ -e {token} ] && [ $n -lt {seconds} ]; do sleep 1; n=$((n+1)); done
+  [ -e {token} ] || exit 0
+  {fault.end}
+  rm -f {token}
+) >/dev/null 2>&1 </dev/null &
+{MAIN}{fault.begin} || exit 1
+for try in 1 2 3 4 5 6 7 8 9; do {present} && break; sleep 0.2; done
+""")
+
+
+def _build_undo_script(step: Command) -> Sh:
+    return sh(t"""\
+absent() {{ (
+{Sh(step.probe_script)}
+) >/dev/null 2>&1; }}
+absent && exit 0
+(
+{Sh(step.command)}
+) >/dev/null
+absent || {{ echo "the fault is still there" >&2; exit 1; }}
+echo removed
+""")
+
+
+def _name_token(record: str) -> str:
+    return f"/run/runbook-drill-{record}"
 
 
 def require_units(hosts: Hosts, roles: Sequence[Role]) -> None:
@@ -128,18 +131,18 @@ def frozen(site: Site, roles: Sequence[Role]) -> InjectedFault:
     signs, commands = [], []
     for role in roles:
         pid, command = daemon_class(role).build_signal()
-        commands.append(command)
-        signs.append(f"grep -qs '^State:.T' \"/proc/{pid}/status\"")
+        commands.append(Sh(command))
+        signs.append(sh(t"grep -qs '^State:.T' \"/proc/{Sh(pid)}/status\""))
     name = f"freeze {', '.join(ROLES[role].title for role in roles)}"
-    functions = f"{service(site).functions}send() {{ {'; '.join(commands)}; }}\n"
-    return InjectedFault(name, signs, "send STOP", "send CONT", functions)
+    functions = service(site).functions + sh(t"send() {{ {Sh('; ').join(commands)}; }}\n")
+    return InjectedFault(name, signs, Sh("send STOP"), Sh("send CONT"), functions)
 
 
 def cut_off(site: Site, host: HostParameters) -> InjectedFault:
     """Return the fault that drops all packets between a host and the others. This machine still reaches it."""
-    others = ",".join(ip_of(other) for other in site.hosts if other.name != host.name)
+    others = Sh(",").join(ip_of(other) for other in site.hosts if other.name != host.name)
     check, insert, delete = (
-        [f"iptables {action} {chain} {others} -j DROP" for chain in ("INPUT -s", "OUTPUT -d")]
+        [sh(t"iptables {action} INPUT -s {others} -j DROP"), sh(t"iptables {action} OUTPUT -d {others} -j DROP")]
         for action in ("-C", "-I", "-D")
     )
-    return InjectedFault("cut off from the other hosts", check, " && ".join(insert), "; ".join(delete))
+    return InjectedFault("cut off from the other hosts", check, Sh(" && ").join(insert), Sh("; ").join(delete))
