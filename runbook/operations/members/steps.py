@@ -4,7 +4,7 @@ import posixpath
 from dataclasses import replace
 from functools import partial
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import sh
 from runbook.cluster.cluster import Afresh, Cluster
 from runbook.engine.hosts import Hosts
 from runbook.engine.step import FactStep
@@ -83,7 +83,8 @@ def master_work_dirs(hosts: Hosts) -> dict[str, str]:
 
 
 def _build_set_aside_step(path: str, record: str) -> FactStep:
-    return Command(f"set {path} aside", f"[ ! -e {quote(path)} ]", f"mv -T {quote(path)} {quote(f'{path}.{record}')}")
+    aside = f"{path}.{record}"
+    return Command(f"set {path} aside", sh(t"[ ! -e {path} ]"), sh(t"mv -T {path} {aside}"))
 
 
 def require_empty(hosts: Hosts, directory: str) -> None:
