@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 
 import pandas as pd
 
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import sh
 from runbook._util.wording import plural
 from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change, ChangePayload
@@ -247,4 +247,4 @@ class RetiredContainer(FactStep):
         return self.requires
 
     def script(self, change: Change) -> str:
-        return f"docker update --restart=no {quote(self.name)} && docker stop {quote(self.name)}"
+        return sh(t"docker update --restart=no {self.name} && docker stop {self.name}")
