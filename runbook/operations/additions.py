@@ -3,7 +3,6 @@
 Each *addition* has a note in `added/` of the state directory. docs/record-format.md describes the format.
 """
 
-import shlex
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -13,7 +12,7 @@ import msgspec
 
 from runbook._util.decoding import from_json
 from runbook._util.hashing import sha256
-from runbook._util.shell_text import quote
+from runbook._util.shell_text import Sh, quote, sh
 from runbook.engine.change import Change
 from runbook.engine.hosts import Hosts
 from runbook.engine.step import FactStep
@@ -123,10 +122,10 @@ def _select_existing(host: HostFacts, additions: Sequence[Addition]) -> list[Add
     return [addition for addition in additions if host.value(addition.fact) is not None]
 
 
-def note_script(additions: Iterable[Addition]) -> str:
+def note_script(additions: Iterable[Addition]) -> Sh:
     """Return the sh text that writes the notes of these additions."""
-    notes = [f"printf '%s\\n' {quote(msgspec.json.encode(item).decode())} > {quote(item.note)}" for item in additions]
-    return "\n".join(["set -e", "umask 077", f"mkdir -p {quote(state_path('added'))}", *notes, ""])
+    notes = (sh(t"printf '%s\\n' {msgspec.json.encode(item).decode()} > {item.note}\n") for item in additions)
+    return sh(t"set -e\numask 077\nmkdir -p {state_path('added')}\n{Sh('').join(notes)}")
 
 
 def forget_removed(hosts: Hosts, notebook: str) -> None:
@@ -137,7 +136,7 @@ def forget_removed(hosts: Hosts, notebook: str) -> None:
         existing = _select_existing(host, own)
         return [addition for addition in own if addition not in existing]
 
-    _update_notes(hosts, hosts.examine(list_gone), lambda gone: shlex.join(["rm", "-f", *(item.note for item in gone)]))
+    _update_notes(hosts, hosts.examine(list_gone), lambda gone: sh(t"rm -f {[item.note for item in gone]}"))
 
 
 def _update_notes(
