@@ -46,6 +46,8 @@ class Daemon(ABC):
     """The seconds within which a restarted daemon must be back."""
     checks_each_turn: ClassVar[bool] = False
     """Whether `roll_out` requires `can_spare` before a host's turn, because the steps do not."""
+    elects_leader: ClassVar[bool] = False
+    """Whether one of its daemons leads. Such a class overrides `answers_as_leader`."""
     signalled: ClassVar[str] = "all"
     """The processes of its unit that get a signal for the daemon, as for `systemctl kill --kill-who`."""
 
@@ -86,6 +88,11 @@ class Daemon(ABC):
 
     # its process
 
+    @staticmethod
+    @abstractmethod
+    def build_launch_query(site: Site) -> Any:
+        """Return the `LaunchQuery` that finds how the daemon is started."""
+
     @classmethod
     def is_controlled(cls, site: Site, host: HostFacts) -> bool:
         """Return whether `build_signal` finds a process of the daemon on a host. Raises FactUnknown."""
@@ -97,6 +104,24 @@ class Daemon(ABC):
         unit = ROLES[cls.role].unit
         pid = sh(t"$(systemctl show -p MainPID {unit} | sed 's/^MainPID=//')")
         return pid, sh(t'systemctl kill --kill-who={cls.signalled} -s "$1" {unit}')
+
+    # what other hosts see of it
+
+    @classmethod
+    def answers_as_leader(cls, site: Site, host: HostParameters, seconds: float, aliases: Mapping[str, str]) -> bool:
+        """Return whether the daemon of a host leads, by one request of at most `seconds`. Raises ServiceError.
+
+        `aliases` maps other spellings of the daemons' addresses to those of the site.
+        """
+        return False
+
+    @classmethod
+    def find_signs_of_life(cls, survivors: Site, lost: Mapping[str, HostParameters]) -> Iterator[str]:
+        """Yield a message for each sign that the daemon of a `lost` host still runs. Raises ServiceError.
+
+        `lost` has those hosts by their IP addresses.
+        """
+        yield from ()
 
     # a rolling change
 

@@ -6,32 +6,28 @@ leader: its only instance can be the lost one, and the repair of a quorum must n
 then warns of what it could not see.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from typing import Any
 
 import pandas as pd
 
 from runbook._util.concurrency import run_concurrently
-from runbook._util.wording import plural
 from runbook.cluster.cluster import Cluster
+from runbook.cluster.daemon import DAEMON_ROLES, daemon_class
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.gates.request import GateRequest
-from runbook.errors import HostUnreachable, NoLeader, ServiceError, TunnelFailed
+from runbook.errors import HostUnreachable, ServiceError, TunnelFailed
 from runbook.events import Note, emit_note
 from runbook.hosts.ssh import routes
 from runbook.hosts.ssh.connection import connect
 from runbook.hosts.ssh.login import Login
 from runbook.operations.arguments import Validation
 from runbook.services.common.daemon.addresses import ip_of
-from runbook.services.common.machines import is_numeric, without_port
 from runbook.services.marathon.client import InstanceView, Marathon
 from runbook.services.marathon.questions import instance_views
 from runbook.services.mesos.host_names import host_names
-from runbook.services.mesos.questions import master_ensemble, slave_registrations
 from runbook.services.registry.usage import images_from
-from runbook.services.zookeeper.questions import zookeeper_ensemble
 from runbook.site import HostParameters, Site
 
 ABANDON = "abandon-registry"
@@ -87,7 +83,7 @@ class LostHosts:
                 return outcome
         had_marathon = self._had_role("marathon")
         views = _ask_marathon_instances(self.survivors) if had_marathon else []
-        if signs := list(self._find_signs_of_life(views)):
+        if signs := list(self._find_signs_of_life()):
             hint = (
                 "if it runs behind a firewall, switch it off; if it has just failed, repeat this command in 2 minutes"
             )
@@ -126,18 +122,11 @@ class LostHosts:
             ports.update(port for task in own for port in task.get("ports") or ())
         return ports
 
-    def _find_signs_of_life(self, marathons: Sequence[InstanceView]) -> Iterator[str]:
-        """Yield a message for each sign in ZooKeeper, Mesos or Marathon that a lost host still runs."""
-        site = self.survivors
-        witnesses: dict[str, Callable[[Mapping[str, str]], Iterator[str]]] = {
-            "zookeeper": partial(_find_signs_in_zookeeper, site, observers=any(host.observer for host in self.hosts)),
-            "mesos_master": partial(_find_signs_among_masters, site),
-            "mesos_slave": partial(_find_signs_among_slaves, site),
-            "marathon": partial(_find_signs_in_marathon, marathons),
-        }
-        for role, witness in witnesses.items():
-            if names := {ip_of(host): host.name for host in self.hosts if role in host.roles}:
-                yield from witness(names)
+    def _find_signs_of_life(self) -> Iterator[str]:
+        """Yield a message for each sign in the remaining daemons that a lost host still runs."""
+        for role in DAEMON_ROLES:
+            if lost := {ip_of(host): host for host in self.hosts if role in host.roles}:
+                yield from daemon_class(role).find_signs_of_life(self.survivors, lost)
 
     def abandonment(self) -> GateRequest:
         """Return the question at the gate `abandon-registry`, with the apps that need an image of that registry."""
@@ -206,72 +195,8 @@ def _has_ssh_server(login: Login) -> bool:
     return True
 
 
-# what the leaders see; `lost` maps the IP addresses of the lost hosts that had the role to their names
-
-
-def _find_signs_in_zookeeper(site: Site, lost: Mapping[str, str], *, observers: bool = False) -> Iterator[str]:
-    """Yield a message if ZooKeeper's leader has more followers than answer this machine. Raises NoLeader.
-
-    `observers` are counted only if one is lost, because an ensemble may have some that the parameters do not name.
-    `zk_followers` includes them, and `zk_synced_followers` does not (source: ZooKeeper's `Leader.java`).
-    """
-    ensemble = zookeeper_ensemble(Cluster(site))
-    counts = [leader.followers if observers else leader.synced for leader in ensemble.leaders]
-    if len(counts) != 1 or (followers := counts[0]) is None:
-        if any(leader.refuses_mntr for leader in ensemble.leaders):
-            hint = "set 4lw.commands.whitelist=srvr,ruok,mntr,conf in zoo.cfg, and restart the members (section 1.2)"
-            raise NoLeader("ZooKeeper cannot confirm that the host is lost: its leader does not allow `mntr`", hint)
-        outcome = ensemble.led()
-        raise NoLeader(f"ZooKeeper cannot confirm that the host is lost: {outcome.text}", outcome.hint)
-    known = len(ensemble.followers) + sum(observers and member.mode == "observer" for member in ensemble.members)
-    if followers > known:
-        names = " or ".join(lost.values())
-        yield f"ZooKeeper's leader has {plural(followers, 'follower')}, of which {known} answer: {names} may be another"
-
-
-def _find_signs_among_masters(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
-    """Yield a message for each lost master with a session in ZooKeeper, and if masters lead another election."""
-    masters = master_ensemble(Cluster(site))
-    election = masters.election
-    if elected := masters.elected_elsewhere:
-        yield f"the master on {', '.join(elected)} leads an election that is not at mesos.zk_path"
-    for name in _match_lost_hosts([*election.replicas, *(master.address for master in election.masters)], lost):
-        yield f"the master on {name} has a session in ZooKeeper"
-
-
-def _find_signs_among_slaves(site: Site, lost: Mapping[str, str]) -> Iterator[str]:
-    """Yield a message for each lost slave that is connected to the leading master. Raises ServiceError."""
-    registrations = slave_registrations(Cluster(site))
-    if registrations.problem is not None:
-        raise registrations.problem
-    assert registrations.cluster is not None
-    for name in _match_lost_hosts([slave.pid for slave in registrations.cluster.slaves if slave.is_connected], lost):
-        yield f"the leading master lists the slave on {name} as active or deactivated"
-
-
 def _ask_marathon_instances(site: Site) -> list[InstanceView]:
     """Return each Marathon instance's own address and the leader that it names; [] if the site has no Marathon."""
     if not site.having("marathon"):
         return []
     return instance_views(Cluster(site))
-
-
-def _find_signs_in_marathon(views: Sequence[InstanceView], lost: Mapping[str, str]) -> Iterator[str]:
-    """Yield a message if Marathon's leader is, or may be, on a lost host.
-
-    Only the leader matters: a standby holds nothing that a successor could take from it.
-    """
-    leaders = {view.leader for view in views if view.leader}
-    unknown_leaders = sorted(leaders - {view.address for view in views})
-    for name in _match_lost_hosts(unknown_leaders, lost):
-        yield f"Marathon's leader is on {name}"
-    for leader in unknown_leaders:
-        if not is_numeric(without_port(leader)):  # a lost host cannot report its names
-            names = " or ".join(lost.values())
-            yield f"Marathon's leader {leader} could not be resolved to a remaining host: it may be on {names}"
-
-
-def _match_lost_hosts(addresses: Sequence[str], lost: Mapping[str, str]) -> list[str]:
-    """Return the names of the lost hosts among addresses of the form `[name@]ip:port`."""
-    ips = {address.rpartition("@")[2].rpartition(":")[0] for address in addresses}
-    return [name for ip, name in lost.items() if ip in ips]

@@ -132,6 +132,17 @@ def describe_hosts(draft: Draft, site: Site, path: Path) -> list[Finding]:
     return findings
 
 
+def _report_skipped(skipped: Mapping[Role, list[str]]) -> Iterator[Finding]:
+    """Yield one finding for all services that are skipped on the same hosts."""
+    titles_by_hosts: dict[str, list[str]] = {}
+    for role, names in skipped.items():
+        if names:
+            titles_by_hosts.setdefault(", ".join(names), []).append(ROLES[role].title)
+    hint = "`verify` cannot compare these services there; the comment at the top of the parameter file says why"
+    for hosts, titles in titles_by_hosts.items():
+        yield Finding(hosts, NOT_COMPARED, ", ".join(titles), hint, Severity.UNKNOWN)
+
+
 def _compare_with_hosts(draft: Draft, site: Site, readings: Mapping[str, AsFound]) -> Iterator[Finding]:
     """Compare `site` with the hosts, which fills `readings`. Yield differences, mistakes and skipped services."""
     skipped: dict[Role, list[str]] = {role: [] for role in ROLES}
@@ -139,12 +150,7 @@ def _compare_with_hosts(draft: Draft, site: Site, readings: Mapping[str, AsFound
         for role in host.roles:
             if not host.allows(role, SupportLevel.CHANGE) or host.get_docker_problem(role):
                 skipped[role].append(host.name)
-    titles: dict[str, list[str]] = {}
-    for role in filter(skipped.get, ROLES):
-        titles.setdefault(", ".join(skipped[role]), []).append(ROLES[role].title)
-    for names, services in titles.items():
-        hint = "`verify` cannot compare these services there; the comment at the top of the parameter file says why"
-        yield Finding(names, NOT_COMPARED, ", ".join(services), hint, Severity.UNKNOWN)
+    yield from _report_skipped(skipped)
     cache.open()  # the sections read many facts alike, and nothing is changed
     with closing(cache), Hosts.of(site, mode=Mode.VERIFY) as hosts:
         answering = replace(hosts, as_found=readings).only(*draft.having())

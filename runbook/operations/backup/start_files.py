@@ -5,17 +5,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from runbook.cluster.daemon import DAEMON_ROLES, daemon_class
 from runbook.engine.hosts import Hosts
 from runbook.hosts.facts import FactUnknown, HostFacts
 from runbook.operations.backup.definitions import definition, mounted_settings
 from runbook.services.common.daemon.containers import daemon_containers
 from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.named_files import NamedFiles
-from runbook.services.docker import restart as docker
-from runbook.services.marathon.instances import steps as marathon
-from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.registry.location import RegistrySettings
-from runbook.services.zookeeper import restart as zookeeper
 from runbook.site import HostParameters, Site
 
 _KERNEL = ("/proc/", "/sys/")
@@ -78,14 +75,7 @@ def start_files(hosts: Hosts, host: HostParameters) -> StartFiles:
 
 
 def _list_launch_queries(site: Site, host: HostParameters) -> list[LaunchQuery]:
-    of_roles = {
-        "zookeeper": zookeeper.QUERY,
-        "mesos_master": flag_source(MASTER, site).query,
-        "mesos_slave": flag_source(SLAVE, site).query,
-        "marathon": marathon.flag_source(site).query,
-        "docker": docker.QUERY,
-    }
-    return [query for role, query in of_roles.items() if role in host.roles]
+    return [daemon_class(role).build_launch_query(site) for role in DAEMON_ROLES if role in host.roles]
 
 
 def _find_registry_file(registry: RegistrySettings) -> str | None:

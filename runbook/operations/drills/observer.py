@@ -2,48 +2,19 @@
 
 import threading
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from functools import partial
 
 from runbook._util.concurrency import run_concurrently
+from runbook.cluster.daemon import DAEMON_ROLES, daemon_class
 from runbook.errors import ServiceError
-from runbook.services.common.http.client import Timeouts
-from runbook.services.marathon.client import Marathon
-from runbook.services.mesos.client import MesosMaster
-from runbook.services.mesos.election import RECOVERED
-from runbook.services.zookeeper.client import four_letter_word, parse_srvr
 from runbook.site import HostParameters, Role, Site
 from runbook.views.availability import Sample
 
 INTERVAL = 1.0
 """Seconds between two requests to a service. A request that waits for its time-out delays the next one."""
-TIMEOUTS = Timeouts(connect=2.0, read=2.0, whole=2.0)
-
-
-def _is_zookeeper_leader(site: Site, host: HostParameters) -> bool:
-    answer = four_letter_word(host.address, site.zookeeper.client_port, "srvr", TIMEOUTS.whole)
-    return parse_srvr(answer).mode in ("leader", "standalone")
-
-
-def _is_mesos_leader(site: Site, host: HostParameters) -> bool:
-    with MesosMaster.of(site, host, timeouts=TIMEOUTS) as master:
-        return RECOVERED in master.metrics()
-
-
-def _is_marathon_leader(site: Site, host: HostParameters, aliases: Mapping[str, str] | None = None) -> bool:
-    with Marathon.of(site, [host], timeouts=TIMEOUTS) as marathon:
-        leader = marathon.leader()
-        return (aliases or {}).get(leader, leader) == marathon.announced(host.name)
-
-
-_LEADS: Mapping[Role, Callable[[Site, HostParameters], bool]] = {
-    "zookeeper": _is_zookeeper_leader,
-    "mesos_master": _is_mesos_leader,
-    "marathon": _is_marathon_leader,
-}
-"""For each role, whether the daemon of a host answers as the leader."""
+TIMEOUT = 2.0
 
 
 class Observer:
@@ -53,11 +24,9 @@ class Observer:
     """
 
     def __init__(self, site: Site, aliases: Mapping[str, str] | None = None) -> None:
-        self.samples: dict[Role, list[Sample]] = {role: [] for role in _LEADS}
+        self.samples: dict[Role, list[Sample]] = {role: [] for role in DAEMON_ROLES if daemon_class(role).elects_leader}
         self.hidden: Mapping[str, tuple[Role, ...]] = {}
-        self._site = site
-        self._leads = dict(_LEADS)
-        self._leads["marathon"] = partial(_is_marathon_leader, aliases=aliases)
+        self._site, self._aliases = site, aliases or {}
         self._began = time.monotonic()
         self._ended = threading.Event()
 
@@ -69,8 +38,8 @@ class Observer:
     @contextmanager
     def running(self) -> Iterator[None]:
         """Take samples for the duration of a `with` block."""
-        with ThreadPoolExecutor(len(_LEADS), thread_name_prefix="observer") as pool:
-            observations = [pool.submit(self._sample_until_ended, role) for role in _LEADS]
+        with ThreadPoolExecutor(len(self.samples), thread_name_prefix="observer") as pool:
+            observations = [pool.submit(self._sample_until_ended, role) for role in self.samples]
             try:
                 yield
             finally:
@@ -87,7 +56,8 @@ class Observer:
 
         def leads(host: HostParameters) -> bool:
             try:
-                return role not in self.hidden.get(host.name, ()) and self._leads[role](self._site, host)
+                is_hidden = role in self.hidden.get(host.name, ())
+                return not is_hidden and daemon_class(role).answers_as_leader(self._site, host, TIMEOUT, self._aliases)
             except ServiceError:
                 return False
 

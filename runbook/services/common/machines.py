@@ -14,6 +14,7 @@ from runbook.hosts.facts.fact import AnyFact
 from runbook.hosts.facts.files import FileText
 from runbook.hosts.facts.names import Interfaces, resolved_names
 from runbook.hosts.facts.system import BOOT_ID, Uname
+from runbook.site import HostParameters
 
 _HOST_KEYS = (FileText(f"/etc/ssh/ssh_host_{kind}_key.pub") for kind in ("rsa", "ecdsa", "ed25519"))
 _IDENTITY = (FileText("/etc/machine-id"), BOOT_ID, *_HOST_KEYS)
@@ -110,3 +111,9 @@ def owners(claims: Iterable[tuple[str, str]]) -> dict[str, str]:
     for spelling, owner in claims:
         claimed.setdefault(spelling, set()).add(owner)
     return {spelling: names.pop() for spelling, names in claimed.items() if len(names) == 1}
+
+
+def match_hosts(addresses: Iterable[str], hosts: Mapping[str, HostParameters]) -> list[str]:
+    """Return the names of those `hosts`, given by IP address, that are among addresses of the form `[name@]ip:port`."""
+    ips = {address.rpartition("@")[2].rpartition(":")[0] for address in addresses}
+    return [host.name for ip, host in hosts.items() if ip in ips]

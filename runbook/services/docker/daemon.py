@@ -16,10 +16,12 @@ from runbook.errors import StepFailed
 from runbook.hosts.facts import HostFacts
 from runbook.hosts.facts.docker import SETTINGS
 from runbook.hosts.facts.files import text_of
+from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.reverting import Revertible, with_reverted
 from runbook.services.docker import steps
 from runbook.services.docker.checks import DockerSnapshot
 from runbook.services.docker.client import DaemonState, daemon_states
+from runbook.services.docker.restart import QUERY
 from runbook.services.docker.settings import DaemonJson
 from runbook.services.docker.workload import REMEMBER, Awaited, Workload
 from runbook.services.docker.writing import SHARED_LIST
@@ -169,6 +171,10 @@ class DockerDaemon(Daemon):
 
     def is_back(self, host: HostParameters) -> CheckOutcome:
         return self._before.recovered(self.hosts, host)
+
+    @staticmethod
+    def build_launch_query(site: Site) -> LaunchQuery:
+        return QUERY
 
 
 def _is_busy(host: HostFacts) -> bool:

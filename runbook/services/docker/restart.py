@@ -234,12 +234,9 @@ class DockerRestart:
             ("--storage-driver", reported.get("Storage Driver")),
             ("--data-root", reported.get("Docker Root Dir")),
         ]
-        gained = [
-            option
-            for option in self.next_options
-            if option not in current and not is_packaged(option)
-            if not (UNKNOWN in "".join(option) and self.launch.unchanged)
-        ]
+        added = [option for option in self.next_options if option not in current and not is_packaged(option)]
+        # A value that cannot be worked out is the present one, as long as the start's files are unchanged.
+        gained = [option for option in added if not (UNKNOWN in "".join(option) and self.launch.unchanged)]
         if dict(gained).keys() & {"--storage-driver", "--data-root"}:  # Docker may have chosen the same by itself
             self.settings.require_answer()
         return gained

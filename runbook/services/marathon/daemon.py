@@ -20,16 +20,19 @@ from runbook.errors import RunbookError
 from runbook.hosts.facts import HostFacts
 from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.refusals import steps_by_host
 from runbook.services.common.daemon.reverting import with_reverted_flags
 from runbook.services.common.http.client import Timeouts
+from runbook.services.common.machines import is_numeric, match_hosts, without_port
 from runbook.services.marathon import guards
 from runbook.services.marathon.apps import ended_tasks, next_start
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.instances import stalls, steps
 from runbook.services.marathon.instances.checks import Instances
+from runbook.services.marathon.instances.steps import flag_source
 from runbook.services.marathon.model import MarathonTask
-from runbook.services.marathon.questions import marathon_instances
+from runbook.services.marathon.questions import instance_views, marathon_instances
 from runbook.services.mesos.flags import MASTER
 from runbook.services.mesos.flags import flag_source as mesos_flags
 from runbook.services.versions.inventory import Inventory
@@ -44,6 +47,7 @@ class MarathonDaemon(Daemon):
     """The instances of Marathon. It is also the engine's `Scheduler`."""
 
     role = "marathon"
+    elects_leader = True
     patience = 90.0
     checks_each_turn = True
     build_own_flags = staticmethod(steps.desired)
@@ -196,3 +200,29 @@ class MarathonDaemon(Daemon):
 
     def guard_data(self, host: HostFacts, change: Change) -> Change:
         return ended_tasks.guard_data(self.site, host, change)
+
+    @staticmethod
+    def build_launch_query(site: Site) -> LaunchQuery:
+        return flag_source(site).query
+
+    @classmethod
+    def answers_as_leader(cls, site: Site, host: HostParameters, seconds: float, aliases: Mapping[str, str]) -> bool:
+        with Marathon.of(site, [host], timeouts=Timeouts(connect=seconds, read=seconds, whole=seconds)) as marathon:
+            leader = marathon.leader()
+            return aliases.get(leader, leader) == marathon.announced(host.name)
+
+    @classmethod
+    def find_signs_of_life(cls, survivors: Site, lost: Mapping[str, HostParameters]) -> Iterator[str]:
+        """Yield a message if Marathon's leader is, or may be, on a lost host.
+
+        Only the leader matters: a standby holds nothing that a successor could take from it.
+        """
+        views = instance_views(Cluster(survivors)) if survivors.having("marathon") else []
+        leaders = {view.leader for view in views if view.leader}
+        unknown_leaders = sorted(leaders - {view.address for view in views})
+        for name in match_hosts(unknown_leaders, lost):
+            yield f"Marathon's leader is on {name}"
+        for leader in unknown_leaders:
+            if not is_numeric(without_port(leader)):  # a lost host cannot report its names
+                names = " or ".join(host.name for host in lost.values())
+                yield f"Marathon's leader {leader} could not be resolved to a remaining host: it may be on {names}"

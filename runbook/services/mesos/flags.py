@@ -288,7 +288,7 @@ class ListFlag(FactStep):
 
     @property
     def _file(self) -> FactStep:
-        return Absent(self.path) if self.value is None else File(self.path, f"{self.value}\n")
+        return Absent(self.path) if self.value is None else File(self.path, f"{self.value}\n", mode="0644")
 
     @property
     def _entries(self) -> dict[str, str]:

@@ -132,7 +132,7 @@ class ItemState:
         matches = _SOURCE.findall(self.statement) if self.item.kind == "view" else []
         return [SqlItem("view", unquoted(database) or self.item.database, unquoted(name)) for database, name in matches]
 
-    def script(self, collation: str) -> str:
+    def build_sql(self, collation: str) -> str:
         """Return the SQL that replaces the item, without rows, in a database that has this `collation`."""
         database = identifier(self.item.database)
         text = f"{self.statement};\n"

@@ -574,7 +574,7 @@ def _build_client_script(site: Site, commands: Sequence[tuple[str, Sh]]) -> Sh:
     `commands` are pairs of a name for the result and the command. The client is logged in if the registry has a user.
     """
     tries = Sh("").join(sh(t"{MAIN}try {name} {command}\n") for name, command in commands)
-    return sh(t"{Sh(BEATING)}{_prepare_client(site)}{tries}")
+    return sh(t"{BEATING}{_prepare_client(site)}{tries}")
 
 
 def client_config(site: Site) -> str:

@@ -328,7 +328,11 @@ def _build_insecure_registry_steps(address: str, trust: Trust, *, insecure: bool
     # Docker does not start with the option in both places. So use the command line, and remove the key.
     without_key = JsonMembers(SETTINGS, {KEY: None}, bom=reads_bom)
     if further := _list_added_registries(address, trust, others, insecure):
-        return without_key, Directory(_DROPIN_DIRECTORY), File(DROPIN, dropin_content(trust.command, further))
+        return (
+            without_key,
+            Directory(_DROPIN_DIRECTORY),
+            File(DROPIN, dropin_content(trust.command, further), mode="0644"),
+        )
     return without_key, *without_dropin
 
 

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property, partial
 
+from runbook._util.wording import plural
 from runbook.cluster.cluster import Cluster
 from runbook.cluster.daemon import Comparison, Daemon
 from runbook.cluster.judged_step import JudgedStep
@@ -13,14 +14,18 @@ from runbook.engine.modes import Mode
 from runbook.engine.restartable import Restartable
 from runbook.engine.results import ApplyResult
 from runbook.engine.step import FactStep
+from runbook.errors import NoLeader
 from runbook.hosts.facts import HostFacts
 from runbook.services.common.daemon.first_start import holds_on_all
+from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.refusals import RefusedSettings
 from runbook.services.common.daemon.reverting import with_reverted
 from runbook.services.zookeeper import peers
+from runbook.services.zookeeper.client import four_letter_word, parse_srvr
 from runbook.services.zookeeper.foreign import RevertibleZooCfg
 from runbook.services.zookeeper.member import HostMember, entries, newest_log
 from runbook.services.zookeeper.questions import zookeeper_ensemble
+from runbook.services.zookeeper.restart import QUERY
 from runbook.services.zookeeper.running import RunningMember, ensemble_of, running_members
 from runbook.services.zookeeper.steps import identity, service, settings, with_unit
 from runbook.services.zookeeper.writing import DeclaredKeys
@@ -32,6 +37,7 @@ class ZooKeeperDaemon(Daemon):
     """The members of the ensemble."""
 
     role = "zookeeper"
+    elects_leader = True
 
     def __init__(self, hosts: Hosts) -> None:
         super().__init__(hosts)
@@ -159,3 +165,36 @@ class ZooKeeperDaemon(Daemon):
             return []
         differences = reported.differences.items()
         return [f"{key}={value}, expected {desired}" for key, (value, desired) in differences if key in declared]
+
+    @staticmethod
+    def build_launch_query(site: Site) -> LaunchQuery:
+        return QUERY
+
+    @classmethod
+    def answers_as_leader(cls, site: Site, host: HostParameters, seconds: float, aliases: Mapping[str, str]) -> bool:
+        answer = four_letter_word(host.address, site.zookeeper.client_port, "srvr", seconds)
+        return parse_srvr(answer).mode in ("leader", "standalone")
+
+    @classmethod
+    def find_signs_of_life(cls, survivors: Site, lost: Mapping[str, HostParameters]) -> Iterator[str]:
+        """Yield a message if ZooKeeper's leader has more followers than answer this machine. Raises NoLeader.
+
+        Observers are counted only if one is lost, because an ensemble may have some that the parameters do not name.
+        `zk_followers` includes them, and `zk_synced_followers` does not (source: ZooKeeper's `Leader.java`).
+        """
+        observers = any(host.observer for host in lost.values())
+        ensemble = zookeeper_ensemble(Cluster(survivors))
+        counts = [leader.followers if observers else leader.synced for leader in ensemble.leaders]
+        if len(counts) != 1 or (followers := counts[0]) is None:
+            if any(leader.refuses_mntr for leader in ensemble.leaders):
+                hint = (
+                    "set 4lw.commands.whitelist=srvr,ruok,mntr,conf in zoo.cfg, and restart the members (section 1.2)"
+                )
+                raise NoLeader("ZooKeeper cannot confirm that the host is lost: its leader does not allow `mntr`", hint)
+            outcome = ensemble.led()
+            raise NoLeader(f"ZooKeeper cannot confirm that the host is lost: {outcome.text}", outcome.hint)
+        known = len(ensemble.followers) + sum(observers and member.mode == "observer" for member in ensemble.members)
+        if followers > known:
+            names = " or ".join(host.name for host in lost.values())
+            seen = f"{plural(followers, 'follower')}, of which {known} answer"
+            yield f"ZooKeeper's leader has {seen}: {names} may be another"

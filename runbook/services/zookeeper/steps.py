@@ -124,26 +124,22 @@ def settings(
         "clientPort": zookeeper.client_port,
     }
     declared = site.declared(host, "zookeeper") if host else zookeeper.settings
-    return (
-        Settings(
-            zoo_cfg_path(site),
-            tuple((key, str(value)) for key, value in (values | declared).items() if value is not None),
-            tuple(server_lines(site).items()),
-            zookeeper.data_dir,
-            zookeeper.client_port,
-            host.observer if host else None,
-            pid_file(site),
-            own=f"server.{host.myid}" if host else "",
-            former=f"server.{former.myid}" if former else "",
-            admin_server=AdminServer.of(site, host) if host else None,
-            declared=DeclaredKeys(site, declared) if declared else None,
-            defers=defers,
-        ),
-        # the user `zookeeper` is that of Hadoop's distribution
-        MemberPaths(
-            "zookeeper", (zookeeper.conf_dir, zoo_cfg_path(site), zookeeper.data_dir), ("zookeeper",), site=site
-        ),
+    config = Settings(
+        path=zoo_cfg_path(site),
+        values=tuple((key, str(value)) for key, value in (values | declared).items() if value is not None),
+        members=tuple(server_lines(site).items()),
+        data_dir=zookeeper.data_dir,
+        client_port=zookeeper.client_port,
+        observer=host.observer if host else None,
+        pid_file=pid_file(site),
+        own=f"server.{host.myid}" if host else "",
+        former=f"server.{former.myid}" if former else "",
+        admin_server=AdminServer.of(site, host) if host else None,
+        declared=DeclaredKeys(site, declared) if declared else None,
+        defers=defers,
     )
+    paths = (zookeeper.conf_dir, zoo_cfg_path(site), zookeeper.data_dir)
+    return config, MemberPaths("zookeeper", paths, ("zookeeper",), site=site)  # the user of Hadoop's distribution
 
 
 # the daemon

@@ -295,7 +295,7 @@ class DatabaseRestore:
 
     def _run_creation_script(self, state: ItemState, collation: str) -> str:
         """Create an item on the server; return the error, or "". After an error, reset the database's `collation`."""
-        reason = self._console.attempt(state.script(collation))
+        reason = self._console.attempt(state.build_sql(collation))
         if reason and state.collation not in ("", collation):
             self._console.rows(f"ALTER DATABASE {identifier(state.item.database)} COLLATE {collation};")
         return reason

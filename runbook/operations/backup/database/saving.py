@@ -327,13 +327,13 @@ class DatabaseSaver:
         for name, database in databases.items():
             tables = [state for item, state in saved.items() if item[:2] == ("table", name)]
             creation = database.statement.replace("DATABASE", "DATABASE IF NOT EXISTS", 1)
-            without_rows = "".join(state.script("") for state in tables if not state.has_rows)
+            without_rows = "".join(state.build_sql("") for state in tables if not state.has_rows)
             text = f"{SETTINGS}{creation};\nUSE {identifier(name)};\n{without_rows}"
             self._writer.add(entry_of(database.item), [encoded(text)])
             names += [entry_of(database.item), *(entry_of(state.item) for state in tables if state.has_rows)]
         for state in creation_order(saved.values()):
             if state.item.kind not in ("database", "table"):
-                programs.append(state.script(databases[state.item.database].collation))
+                programs.append(state.build_sql(databases[state.item.database].collation))
         self._writer.add(PROGRAMS, map(encoded, programs))
         return [*names, PROGRAMS]
 

@@ -83,7 +83,7 @@ def _create_missing_containers(console: SqlConsole, plan: DatabasePlan) -> dict[
         if state.item.kind == "database":
             reasons[state.item] = console.attempt(f"{state.statement};")
         elif state.engine == SEQUENCE:
-            reasons[state.item] = console.attempt(state.script(""))
+            reasons[state.item] = console.attempt(state.build_sql(""))
     return reasons
 
 
@@ -93,7 +93,7 @@ def _try_tables_without_rows(console: SqlConsole, plan: DatabasePlan) -> dict[Sq
     for item, state in plan.created.items():
         if not state.has_rows and plan.current.get(item, state).has_rows:
             aside = replace(state, item=staged(item))
-            script = f"CREATE DATABASE IF NOT EXISTS {identifier(aside.item.database)};\n{aside.script('')}"
+            script = f"CREATE DATABASE IF NOT EXISTS {identifier(aside.item.database)};\n{aside.build_sql('')}"
             if reason := console.attempt(script):
                 reasons[item] = f"it cannot be created, and the present one is kept: {reason}"
     return reasons

@@ -113,7 +113,7 @@ class TableSwitch:
                 yield _Step("trigger", item.drop, item)
         for state in self._list_saved_triggers():
             if state.owner in plan.held - plan.touched:
-                yield _Step("trigger", state.script(self._collations[state.item.database]), state.item)
+                yield _Step("trigger", state.build_sql(self._collations[state.item.database]), state.item)
 
     def _build_key_steps(self) -> Iterator[_Step]:
         """Yield the steps that add foreign keys to the staged tables. Record a failure if a key's name is taken.
@@ -145,7 +145,7 @@ class TableSwitch:
             self._places[table] = hidden(table)
         for state in triggers:
             moved = replace(state, statement=on_table(state.statement, hidden(state.owner).name))
-            yield _Step("trigger", moved.script(self._collations[state.item.database]), state.item)
+            yield _Step("trigger", moved.build_sql(self._collations[state.item.database]), state.item)
         if self._places:
             yield _Step("rename", f"RENAME TABLE {', '.join(map(self._format_rename_clause, self._places))};")
 

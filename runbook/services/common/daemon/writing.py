@@ -483,7 +483,7 @@ def _build_variable_steps(
     if isinstance(special, Lines):
         yield replace(special, lines=lines)
     else:
-        yield Lines(path, lines)
+        yield Lines(path, lines, public=True)
 
 
 def _build_file_step(edit: Edit, flags: Flags) -> FactStep:
@@ -491,8 +491,8 @@ def _build_file_step(edit: Edit, flags: Flags) -> FactStep:
         return Absent(edit.path)
     exists = any(flag.origin == edit.path for flag in flags.assigned)
     if exists and edit.text and edit.name not in flags.source.own:
-        return Lines(edit.path, ((".*", edit.text),))  # it keeps the mode that its administrator chose
-    return File(edit.path, f"{edit.text}\n" if edit.text else "")
+        return Lines(edit.path, ((".*", edit.text),), public=True)  # it keeps its administrator's mode
+    return File(edit.path, f"{edit.text}\n" if edit.text else "", mode="0644")
 
 
 def _build_variable_line(edit: Edit, flags: Flags) -> tuple[str, str]:

@@ -96,23 +96,22 @@ class ChapterWithApps(Chapter):
         *,
         also: Sequence[ActiveCheck] = (),
     ) -> CheckResult:
-        """Record and return the check of a claim whose `probe` starts the temporary app in Marathon. Only an apply runs
-        `probe`, and only if that drill is due.
+        """Run a drill with the temporary app if it is due, and record its check. Only an apply runs it.
 
-        `also` is what `probe` writes besides the app. If the claim does not hold, the app is removed before CheckFailed
-        is raised.
+        `probe` starts that app, and `also` is what else it writes. If the claim does not hold, the app is removed
+        before CheckFailed is raised.
         """
         drill = self._remembered(claim, again=again)
         if why_disabled := why_off(self.site, drill.again):
             return self.check(claim, lambda: CheckOutcome.not_applicable(why_disabled))
-        reason = "" if self.mode is Mode.VERIFY else drill.why_not_due()
-        if not reason and self.mode is not Mode.APPLY:
+        is_verify = self.mode is Mode.VERIFY
+        if not is_verify and (why_not_due := drill.why_not_due()):
+            return self.check(claim, lambda: CheckOutcome.not_evaluated(why_not_due, routine=drill.has_passed))
+        if self.mode is not Mode.APPLY:
             for test in (declare_app(str(self.TEMPORARY)), *also):
                 test.foresee(self.mode)
             reason = f"only `apply` proves this, with the temporary app {self.TEMPORARY}, which it removes afterwards"
-        if reason:
-            routine = self.mode is Mode.VERIFY or drill.has_passed
-            return self.check(claim, lambda: CheckOutcome.not_evaluated(reason, routine=routine))
+            return self.check(claim, lambda: CheckOutcome.not_evaluated(reason, routine=is_verify or drill.has_passed))
         try:
             return drill.conduct(lambda: self.check(claim, probe, deadline))
         except FreshFactsNeeded:  # the section begins again, and needs the app

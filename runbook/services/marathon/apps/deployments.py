@@ -178,9 +178,11 @@ class AppStep[State](ApiStep[Marathon, State]):
 
     def _require_as_planned(self, transition: AppTransition, change: Change) -> Sequence[Precondition]:
         """Return a failing precondition if the change now concerns other data or tasks than planned."""
-        if change.payload.observed or transition.gate is None:  # otherwise it is refused, whoever else writes
+        planned = change.payload.observed  # the fingerprint of the data that the plan has named, if any
+        has_unplanned_gate = transition.gate is not None and not planned
+        if not has_unplanned_gate:  # other apps that write to its data may add a gate, or change the fingerprint
             transition = self._with_writers(transition)
-        if transition.gate is None or change.payload.observed == fingerprint([transition]):
+        if transition.gate is None or planned == fingerprint([transition]):
             return ()
         hint = "repeat this command; a step of your own must return its change through `guarded`"
         outcome = CheckOutcome(False, transition.describe(self.site.names), hint=hint, final=True)

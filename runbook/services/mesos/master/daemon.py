@@ -1,6 +1,6 @@
 """The masters as a `Daemon`: start and restart them one at a time, the leader last."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -17,9 +17,14 @@ from runbook.engine.step import FactStep
 from runbook.errors import RunbookError
 from runbook.services.common.daemon.drift import OwnUnit
 from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.refusals import steps_by_host
+from runbook.services.common.http.client import Timeouts
+from runbook.services.common.machines import match_hosts
 from runbook.services.common.sections import unavailable
+from runbook.services.mesos.client import MesosMaster
 from runbook.services.mesos.configuration import HostSettings, desired_master
+from runbook.services.mesos.election import RECOVERED
 from runbook.services.mesos.flags import MASTER, SLAVE, flag_source
 from runbook.services.mesos.master import guards, steps
 from runbook.services.mesos.master.checks import no_master_ran
@@ -27,7 +32,7 @@ from runbook.services.mesos.packaged import MesosDaemon, without_roles
 from runbook.services.mesos.questions import master_ensemble
 from runbook.services.mesos.steps import install
 from runbook.services.versions.order import UpgradeOrder
-from runbook.site import HostParameters
+from runbook.site import HostParameters, Site
 from runbook.steps import CommandService, Service
 
 FAILOVER = 30.0
@@ -38,6 +43,7 @@ class MasterDaemon(MesosDaemon):
     """mesos-master. Its steps have the quorum as their precondition (`guards`)."""
 
     role = "mesos_master"
+    elects_leader = True
     program = MASTER
     build_own_flags = staticmethod(desired_master)
 
@@ -128,3 +134,22 @@ class MasterDaemon(MesosDaemon):
 
     def is_complete(self) -> CheckOutcome:
         return master_ensemble(Cluster(self.site)).complete()
+
+    @staticmethod
+    def build_launch_query(site: Site) -> LaunchQuery:
+        return flag_source(MASTER, site).query
+
+    @classmethod
+    def answers_as_leader(cls, site: Site, host: HostParameters, seconds: float, aliases: Mapping[str, str]) -> bool:
+        with MesosMaster.of(site, host, timeouts=Timeouts(connect=seconds, read=seconds, whole=seconds)) as master:
+            return RECOVERED in master.metrics()
+
+    @classmethod
+    def find_signs_of_life(cls, survivors: Site, lost: Mapping[str, HostParameters]) -> Iterator[str]:
+        """Yield a message for each lost master with a session in ZooKeeper, and if masters lead another election."""
+        masters = master_ensemble(Cluster(survivors))
+        election = masters.election
+        if elected := masters.elected_elsewhere:
+            yield f"the master on {', '.join(elected)} leads an election that is not at mesos.zk_path"
+        for name in match_hosts([*election.replicas, *(master.address for master in election.masters)], lost):
+            yield f"the master on {name} has a session in ZooKeeper"

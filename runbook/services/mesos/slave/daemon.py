@@ -30,8 +30,10 @@ from runbook.services.common.daemon.first_start import (
     is_blocked_since_installation,
 )
 from runbook.services.common.daemon.flags import Flags
+from runbook.services.common.daemon.launch import LaunchQuery
 from runbook.services.common.daemon.refusals import refusals
 from runbook.services.common.daemon.settings import DesiredSettings
+from runbook.services.common.machines import match_hosts
 from runbook.services.mesos.configuration import desired_slave
 from runbook.services.mesos.flags import (
     MASTER,
@@ -246,6 +248,20 @@ class SlaveDaemon(MesosDaemon):
             host.apply([File(ENDED_TASKS, lost)], name=name)
         elif before.has_destroyed and not ended:
             host.apply([Absent(ENDED_TASKS)], name=name)
+
+    @staticmethod
+    def build_launch_query(site: Site) -> LaunchQuery:
+        return flag_source(SLAVE, site).query
+
+    @classmethod
+    def find_signs_of_life(cls, survivors: Site, lost: Mapping[str, HostParameters]) -> Iterator[str]:
+        """Yield a message for each lost slave that is connected to the leading master. Raises ServiceError."""
+        registrations = slave_registrations(Cluster(survivors))
+        if registrations.problem is not None:
+            raise registrations.problem
+        assert registrations.cluster is not None
+        for name in match_hosts([slave.pid for slave in registrations.cluster.slaves if slave.is_connected], lost):
+            yield f"the leading master lists the slave on {name} as active or deactivated"
 
 
 def restarts_end_tasks(expected: Mapping[str, Forecast]) -> bool:

@@ -74,20 +74,20 @@ class ZooKeeperOnHost(HostDaemon):
         return next((name for name in _UNITS if self.host.value(Unit(name))), self.name)
 
     @property
-    def _script(self) -> str:
+    def _start_program(self) -> str:
         return f"{self.site.zookeeper.home}/bin/zkServer.sh"
 
     @property
     def start_programs(self) -> list[str]:
         if self.start_command:
             return super().start_programs
-        return [self._script]
+        return [self._start_program]
 
     @property
     def is_installed(self) -> bool:
         if super().is_installed or self.report.member.files.static is not None:
             return True
-        return self.host.value(PathStatus(self._script)) is not None
+        return self.host.value(PathStatus(self._start_program)) is not None
 
     @property
     def _has_left_pid(self) -> bool:
@@ -191,7 +191,7 @@ class ZooKeeperOnHost(HostDaemon):
         """The sh command that starts the member: its unit's, else zkServer.sh in the log directory, as its user."""
         if self.start_command:
             return self.start_command
-        start = f"cd {shlex.quote(self.site.zookeeper.log_dir)} && {shlex.quote(self._script)} start"
+        start = f"cd {shlex.quote(self.site.zookeeper.log_dir)} && {shlex.quote(self._start_program)} start"
         if self.user != reader_name(self.host):
             return shlex.join(["su", "-s", "/bin/sh", "-c", start, self.user])
         return start

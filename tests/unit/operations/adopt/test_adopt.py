@@ -261,7 +261,7 @@ def test_a_member_is_compared_with_what_its_process_reports(monkeypatch: pytest.
     hosts = Hosts(site, site.hosts, Mode.VERIFY)
     monkeypatch.setattr("runbook.services.zookeeper.daemon.running_members", lambda *_: {"node1": member})
     monkeypatch.setattr("runbook.services.zookeeper.daemon.service", service)
-    monkeypatch.setattr(Hosts, "rolling", lambda _, steps, **options: steps(site.hosts[0]))
+    monkeypatch.setattr(Hosts, "take_turns", lambda _, steps, *more: steps(site.hosts[0]))
     next(call for section, call in _calls(site, hosts, {}) if section == "1.2")()
     assert service.call_args.args == (site, member.settings())
 

@@ -178,7 +178,7 @@ def test_a_plan_names_our_rotation_that_stays(working_directory, monkeypatch, em
 @pytest.mark.parametrize("at_boot", [False, True])
 def test_a_plan_names_our_unit_that_stays(working_directory, monkeypatch, emitted, at_boot):
     have(monkeypatch, UNIT_FILE, OWN_UNIT)
-    monkeypatch.setattr(Hosts, "rolling", Mock(return_value=None))
+    monkeypatch.setattr(Hosts, "take_turns", Mock(return_value=None))
     opener(ZooKeeper, working_directory)(three_hosts(zookeeper={"start_at_boot": at_boot}), "plan").start()
     named = [f"node1: {UNIT_FILE} stays, although zookeeper.start_at_boot is false"] * (not at_boot)
     assert [note.partition(";")[0] for note in leftovers(emitted)] == named
