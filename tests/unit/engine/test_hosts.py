@@ -907,7 +907,7 @@ def test_an_order_that_omits_hosts_is_refused(fleet: Fleet, ensemble: Ensemble) 
 def test_secrets_are_masked_in_results_errors_and_events(fleet: Fleet, emitted: list[events.Event]) -> None:
     secrets.register("hunter22-in-the-test")
     steps = [
-        File(f"{fleet['node1'].home}/shown", "password=hunter22-in-the-test\n", **MINE),
+        File(f"{fleet['node1'].home}/shown", "password=hunter22-in-the-test\n", mode="0644", **MINE),
         File(f"{fleet['node1'].home}/secret", "hunter22-in-the-test\n", mode="0600", secret=True, **MINE),
         Command("leaky", "echo hunter22-in-the-test; false", "echo aHVudGVyMjItaW4tdGhlLXRlc3Q= >&2; exit 1"),
     ]
