@@ -21,6 +21,7 @@ from unittest import mock
 import click
 import nbformat
 import psutil
+from markupsafe import Markup
 
 from benchmarks import lab, measure, report
 from benchmarks.distance import from_afar
@@ -208,11 +209,11 @@ def lanes_of(chapters: Iterable[Span]) -> list[list[Span]]:
     return lanes
 
 
-def flame_chart(rollout: Span) -> str:
+def flame_chart(rollout: Span) -> Markup:
     """Return an SVG picture of the rollout over time: a row of chapters and a row of their sections for each lane."""
     scale = WIDTH / rollout.seconds
 
-    def bar(span: Span, row: int, colour: str) -> str:
+    def bar(span: Span, row: int, colour: str) -> Markup:
         left, width, title = span.start * scale, span.seconds * scale, f"{span.name}: {span.seconds:.2f} s"
         label = svg.text(left + 2, row * ROW + 15, title[: int(width / 7.5)] if width > 22 else "", fill="#000")
         return svg.group(title, svg.bar(left, row * ROW, max(width - 0.5, 0.5), ROW - 2, colour), label)

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Self
 
+from markupsafe import Markup
 lazy import pandas as pd
 lazy from rich.console import Console, ConsoleOptions, RenderResult
 
@@ -171,8 +172,8 @@ class ApplyResult:
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         yield from fitted(self.arrange().list_lines(), options.max_width)
 
-    def _repr_html_(self) -> str:
-        return self.arrange().format_html() + str(execution_views.for_notebook(self.executions))
+    def _repr_html_(self) -> Markup:
+        return self.arrange().format_html() + execution_views.for_notebook(self.executions)
 
     def _repr_mimebundle_(self, **_: object) -> dict[str, str]:
         """Return the text that a notebook stores beside the table: its visible part."""

@@ -6,8 +6,10 @@ from dataclasses import dataclass
 from itertools import groupby, pairwise
 from typing import NamedTuple
 
+from markupsafe import Markup
 lazy import pandas as pd
 
+from runbook._util.html_text import html
 from runbook.views import svg
 from runbook.views.cells import to_typed
 from runbook.views.marks import Tone
@@ -62,7 +64,7 @@ class Availability:
         cells = pd.DataFrame(rows, columns=["service", "start", "end", "leader"])
         return to_typed(cells.astype({"start": float, "end": float}))
 
-    def _draw_parts(self) -> Iterator[str]:
+    def _draw_parts(self) -> Iterator[Markup]:
         """Yield the SVG elements: legend, fault, a lane of leaders for each service, and the time axis."""
         began, ended = self.fault
         total = max(ended, *(max(lane.samples[-1].seconds, began + lane.predicted) for lane in self.lanes))
@@ -90,9 +92,9 @@ class Availability:
         for seconds in range(0, int(total) + 1, 5 * math.ceil(total / 50)):
             yield svg.text(_LEFT + seconds * scale, 60 + len(self.lanes) * _ROW, f"{seconds} s", anchor="middle")
 
-    def _repr_html_(self) -> str:
+    def _repr_html_(self) -> Markup:
         picture = svg.picture(repr(self), _LEFT + _WIDTH + 20, 68 + len(self.lanes) * _ROW, self._draw_parts())
-        return f"<div>{svg.to_html(picture)}</div>"
+        return html(t"<div>{svg.to_html(picture)}</div>")
 
     def __repr__(self) -> str:
         return "without a leader: " + ", ".join(f"{lane.name} {lane.outage:.0f} s" for lane in self.lanes)

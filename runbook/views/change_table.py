@@ -9,8 +9,9 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
-from markupsafe import Markup, escape
+from markupsafe import Markup
 
+from runbook._util.html_text import html
 from runbook._util.stdio import VISIBLE
 from runbook._util.wording import plural
 from runbook.views.lines import Line
@@ -73,14 +74,13 @@ class ChangeTable:
     rows: Sequence[StepRow]
     folds: Sequence[Fold] = ()
 
-    def format_html(self) -> str:
+    def format_html(self) -> Markup:
         """Return the table as HTML. All text is escaped."""
-        parts = [Markup("<p><b>{}</b></p>").format(self.heading), _format_table(self.rows)]
+        parts = [html(t"<p><b>{self.heading}</b></p>"), _format_table(self.rows)]
         for fold in self.folds:
             title = f"{MARKS[fold.word].symbol} {fold.title}"
-            parts.append(Markup("<details><summary>{}</summary>{}</details>").format(title, _format_table(fold.rows)))
-        html = Markup('<div class="runbook-result {}">{}</div>').format(LITERAL, Markup().join(parts))
-        return "\n".join(line.translate(VISIBLE) for line in str(html).split("\n"))
+            parts.append(html(t"<details><summary>{title}</summary>{_format_table(fold.rows)}</details>"))
+        return Markup(html(t'<div class="runbook-result {LITERAL}">{parts}</div>').translate(VISIBLE))
 
     def format_text(self) -> str:
         """Return the visible part as plain text."""
@@ -131,41 +131,36 @@ def _format_table(rows: Sequence[StepRow]) -> Markup:
     lines = []
     for row in rows:
         mark = MARKS[row.variants[0].word]
-        label = Markup('<td rowspan="{}" style="{};background:{}">{}</td>').format(
-            len(row.variants), _CELL, mark.tone.tint, _allow_breaks(f"{mark.symbol} {row.label}")
-        )
+        title = _allow_breaks(f"{mark.symbol} {row.label}")
+        label = html(t'<td rowspan="{len(row.variants)}" style="{_CELL};background:{mark.tone.tint}">{title}</td>')
         for variant in row.variants:
-            lines.append(
-                Markup('<tr>{}<td style="{}">{}</td><td style="{};overflow-wrap:anywhere">{}</td></tr>').format(
-                    label, _CELL, variant.hosts, _CELL, _format_variant(variant, row)
-                )
-            )
+            hosts = html(t'<td style="{_CELL}">{variant.hosts}</td>')
+            change = html(t'<td style="{_CELL};overflow-wrap:anywhere">{_format_variant(variant, row)}</td>')
+            lines.append(html(t"<tr>{label}{hosts}{change}</tr>"))
             label = Markup()
-    return Markup('<table cellpadding="6" style="margin-left:0;table-layout:auto"><tbody>{}</tbody></table>').format(
-        Markup().join(lines)
-    )
+    return html(t'<table cellpadding="6" style="margin-left:0;table-layout:auto"><tbody>{lines}</tbody></table>')
 
 
 def _allow_breaks(label: str) -> Markup:
     """Return a label in which only a long path may break."""
     if len(label) <= _LABEL_WIDTH:
-        return Markup('<span style="white-space:nowrap">{}</span>').format(label)
-    return Markup('<span style="overflow-wrap:anywhere">{}</span>').format(label)
+        return html(t'<span style="white-space:nowrap">{label}</span>')
+    return html(t'<span style="overflow-wrap:anywhere">{label}</span>')
 
 
 def _format_variant(variant: Variant, row: StepRow) -> Markup:
     """Return a variant's summary and diff as HTML. If the diff is shortened, add the whole one in a fold."""
     shown, all_rows = variant.split_rows()
-    parts = [*map(escape, _describe_variant(variant, row).splitlines()), *map(_format_diff_row, shown)]
-    html = Markup("<br>").join(parts)
+    parts = [*_describe_variant(variant, row).splitlines(), *map(_format_diff_row, shown)]
+    content = Markup("<br>").join(parts)
     if all_rows:
         whole = Markup("<br>").join(map(_format_diff_row, all_rows))
         title = f"the whole diff, {plural(len(all_rows), 'line')}"
-        html += Markup("<details><summary>{}</summary>{}</details>").format(title, whole)
-    return html
+        content += html(t"<details><summary>{title}</summary>{whole}</details>")
+    return content
 
 
 def _format_diff_row(row: str) -> Markup:
     """Return a row of a diff. Backgrounds mark its sign, because they are readable on light and dark pages."""
     tint = _TINTS.get(row[:1], "none")
-    return Markup('<code style="white-space:pre-wrap;padding:0;background:{}">{}</code>').format(tint, row)
+    return html(t'<code style="white-space:pre-wrap;padding:0;background:{tint}">{row}</code>')

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from html import escape
 from typing import TYPE_CHECKING, ClassVar
 
+from markupsafe import Markup
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.table import Table as RichTable
 from rich.text import Text
 
+from runbook._util.html_text import html
 from runbook._util.wording import plural
 from runbook.views import svg
 from runbook.views.tables import Table
@@ -69,7 +70,7 @@ class Distribution:
         rows = [(host, count, ports.get(host, "")) for host, count in self.counts.items()]
         return Table(pd.DataFrame(rows, columns=["host", "instances", "ports"]).astype({"instances": "int64"}))
 
-    def svg(self) -> str:
+    def svg(self) -> Markup:
         """Return the picture as SVG: a row of boxes, or a bar, for each host."""
         counts = self.counts
         most = max(counts.values(), default=0)
@@ -88,12 +89,12 @@ class Distribution:
         parts += svg.legend({state: self.COLOURS[state] for state in self.COLOURS if state in states}, bottom + 10)
         return svg.picture(self.title, _LEFT + ROW_HOLDS * _BOX + 50, bottom + 24, parts)
 
-    def _draw_bar(self, host: str, count: int, y: float, most: int) -> str:
+    def _draw_bar(self, host: str, count: int, y: float, most: int) -> Markup:
         length = ROW_HOLDS * _BOX * count / most
         bar = svg.bar(_LEFT, y, length, 22, self.COLOURS["running"])
         return svg.group(f"{host}: {count} instances", bar, svg.text(_LEFT + length + 6, y + 15, count))
 
-    def _draw_boxes(self, host: str, y: float) -> list[str]:
+    def _draw_boxes(self, host: str, y: float) -> list[Markup]:
         """Return an SVG box for each task on a host, with its ports and the colour of its state."""
         boxes = []
         for position, task in enumerate(self.tasks[self.tasks["host"] == host].to_dict("records")):
@@ -103,10 +104,10 @@ class Distribution:
             boxes.append(svg.group(f"{task['task']} on {host}:{task['ports']}, {task['state']}", box, port))
         return boxes
 
-    def _repr_html_(self) -> str:
+    def _repr_html_(self) -> Markup:
         if self.problem:
-            return f"<p>{escape(self.problem)}</p>"
-        return f'<div class="runbook-distribution">{svg.to_html(self.svg())}{self.table()._repr_html_()}</div>'
+            return html(t"<p>{self.problem}</p>")
+        return html(t'<div class="runbook-distribution">{svg.to_html(self.svg())}{self.table()._repr_html_()}</div>')
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         table = RichTable("host", "instances", "ports", title=self.title, title_justify="left", show_edge=False)

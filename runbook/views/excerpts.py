@@ -1,8 +1,11 @@
 """Excerpts of logs: the line that shows why a program failed, and collapsed logs for notebooks."""
 
-import html
 import re
 from collections.abc import Iterable
+
+from markupsafe import Markup
+
+from runbook._util.html_text import html
 
 SHORT = 3
 """Maximum number of lines that are shown without a click."""
@@ -51,17 +54,17 @@ def relevant(lines: list[str], most: int = SHORT) -> list[str]:
     return (_select_errors(lines) or warnings or lines)[-most:]
 
 
-def excerpt_html(text: object) -> str:
+def excerpt_html(text: object) -> Markup:
     """Return log lines as HTML: the relevant ones, and all of them after a click if there are more than `SHORT`."""
     lines = [line for line in str(text).splitlines() if line.strip()]
     if len(lines) <= SHORT:
         return _render_lines(lines)
-    return (
-        f"<details><summary>{_render_lines(relevant(lines))}</summary>"
-        f'<div style="border-top:1px solid rgba(128,128,128,.4);margin-top:.3em">{_render_lines(lines)}</div></details>'
+    return html(
+        t"<details><summary>{_render_lines(relevant(lines))}</summary>"
+        t'<div style="border-top:1px solid rgba(128,128,128,.4);margin-top:.3em">{_render_lines(lines)}</div></details>'
     )
 
 
-def _render_lines(lines: list[str]) -> str:
-    style = "font-family:monospace;font-size:90%;white-space:pre-wrap"
-    return f'<span style="{style}">{html.escape(chr(10).join(lines))}</span>'
+def _render_lines(lines: list[str]) -> Markup:
+    text = "\n".join(lines)
+    return html(t'<span style="font-family:monospace;font-size:90%;white-space:pre-wrap">{text}</span>')

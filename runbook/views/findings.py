@@ -6,9 +6,11 @@ from enum import StrEnum
 from itertools import takewhile
 from typing import Any, ClassVar, Self
 
+from markupsafe import Markup
 lazy import pandas as pd
 lazy from rich.console import Console, ConsoleOptions, RenderResult
 
+from runbook._util.html_text import html
 from runbook.views.cells import to_typed
 from runbook.views.marks import MARKS
 from runbook.views.tables import Table
@@ -229,8 +231,8 @@ class Findings:
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         yield self.table if self.items else f"[green]✓[/green] {self._heading}"
 
-    def _repr_html_(self) -> str:
-        return self.table._repr_html_() if self.items else f"<p>✓ <b>{self._heading}</b></p>"
+    def _repr_html_(self) -> Markup:
+        return self.table._repr_html_() if self.items else html(t"<p>✓ <b>{self._heading}</b></p>")
 
     def __repr__(self) -> str:
         return "\n".join([self._heading, *map(str, self.items)])

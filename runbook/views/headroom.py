@@ -3,11 +3,13 @@
 from collections.abc import Iterator, Sequence
 from dataclasses import astuple, dataclass, fields
 
+from markupsafe import Markup
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.table import Table as RichTable
 from rich.text import Text
 lazy import pandas as pd
 
+from runbook._util.html_text import html
 from runbook.views import svg
 from runbook.views.cells import to_typed
 from runbook.views.marks import MARKS
@@ -55,11 +57,11 @@ class Headroom:
         more = f", the {shown} fullest of {len(self.gauges)}" if shown < len(self.gauges) else ""
         return f"used part of each limit{more}"
 
-    def svg(self) -> str:
+    def svg(self) -> Markup:
         height = 30 + len(self.fullest) * _ROW
         return svg.picture(self.title, _LEFT + _BAR + 230, height, self._draw_parts(height))
 
-    def _draw_parts(self, height: float) -> Iterator[str]:
+    def _draw_parts(self, height: float) -> Iterator[Markup]:
         """Yield the SVG elements: the title, a bar for each shown gauge, and the line of the limit."""
         yield svg.text(0, 14, self.title, weight=600)
         for row, gauge in enumerate(self.fullest):
@@ -74,10 +76,10 @@ class Headroom:
             )
         yield svg.bar(_LEFT + _BAR, 20, 1.5, height - 24, "currentColor")
 
-    def _repr_html_(self) -> str:
+    def _repr_html_(self) -> Markup:
         if not self.gauges:
-            return "<p>nothing was measured</p>"
-        return f'<div class="runbook-headroom">{svg.to_html(self.svg())}</div>'
+            return Markup("<p>nothing was measured</p>")
+        return html(t'<div class="runbook-headroom">{svg.to_html(self.svg())}</div>')
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         table = RichTable("", self.title, "", show_edge=False)

@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from itertools import cycle
 
+from markupsafe import Markup
+
 from runbook.views import svg
 
 COLOURS = ("#2f81f7", "#2da44e", "#bf8700", "#cf3f6b", "#8a4fd3", "#0e8f7e", "#c77d0a", "#8c959f")
@@ -23,11 +25,11 @@ class Chart:
     """The elements of a chart below its title, down to `bottom`, and the colours that its legend explains."""
 
     title: str
-    parts: Sequence[str]
+    parts: Sequence[Markup]
     bottom: float
     legend: Mapping[str, str] | None = None
 
-    def svg(self) -> str:
+    def svg(self) -> Markup:
         """Return the chart as SVG, with its title above and its legend, in three columns, below."""
         entries, height = [], self.bottom + 4
         for position, (name, colour) in enumerate((self.legend or {}).items()):
@@ -135,11 +137,11 @@ def stacked_columns(title: str, columns: Mapping[float, Mapping[str, int]]) -> C
     return Chart(title, [*parts, *times.labels("%m-%d %H:%M")], _BOTTOM + 32, legend)
 
 
-def _draw_row_name(name: str, y: float) -> str:
+def _draw_row_name(name: str, y: float) -> Markup:
     return svg.group(name, svg.text(0, y + 11, svg.cut(name, 16)))
 
 
-def _draw_count_axis(most: int) -> tuple[float, list[str]]:
+def _draw_count_axis(most: int) -> tuple[float, list[Markup]]:
     """Return the pixels per unit of a vertical axis that reaches `most`, and its lines, at whole numbers only."""
     step = max(1, -(-most // 4))
     marks = range(0, max(1, most) + step, step)
@@ -161,7 +163,7 @@ class _TimeAxis:
         """Return the position of a time; the middle if the axis has only this one."""
         return _LEFT + _PLOT * ((time - self.begin) / (self.end - self.begin) if self.end > self.begin else 0.5)
 
-    def labels(self, form: str) -> Iterator[str]:
+    def labels(self, form: str) -> Iterator[Markup]:
         """Yield the first, middle and last time, or fewer where they would read the same."""
         times = (self.begin, (self.begin + self.end) / 2, self.end)
         for label, time in {f"{_to_utc(time):{form}}": time for time in reversed(times)}.items():

@@ -4,12 +4,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from markupsafe import Markup, escape
+from markupsafe import Markup
 
+from runbook._util.html_text import html
 from runbook.views.excerpts import excerpt_html
 from runbook.views.marks import tone
 
-STYLE = (
+STYLE = Markup(
     "<style>"
     ".rb{overflow:auto}.rb.large{max-height:32em}"
     ".rb table{margin:0 0 .8em}"
@@ -40,49 +41,50 @@ class TextColumn:
     kind: str = "text"
 
 
-def render(columns: Sequence[TextColumn], caption: str, *, searchable: bool) -> str:
+def render(columns: Sequence[TextColumn], caption: str, *, searchable: bool) -> Markup:
     """Return the columns as a table, which scrolls sideways if the browser cannot fit it.
 
     A searchable table has a limited height. Where the page runs scripts, it gets a search field, and a click on a
     heading sorts it. Without rows only the caption is shown.
     """
     if not any(column.cells for column in columns):
-        return str(Markup("<p><b>{}</b> <small>(nothing to list)</small></p>").format(caption))
+        return html(t"<p><b>{caption}</b> <small>(nothing to list)</small></p>")
     table = _render_table(columns, caption)
     if not searchable:
-        return f'{STYLE}<div class="rb">{table}</div>'
-    script = Path(__file__).with_suffix(".js").read_text(encoding="utf-8")
-    return f'{STYLE}<div><div class="rb large" tabindex="0">{table}</div><script>{script}</script></div>'
+        return html(t'{STYLE}<div class="rb">{table}</div>')
+    script = Markup(Path(__file__).with_suffix(".js").read_text(encoding="utf-8"))
+    return html(t'{STYLE}<div><div class="rb large" tabindex="0">{table}</div><script>{script}</script></div>')
 
 
-def _render_table(columns: Sequence[TextColumn], caption: str) -> str:
-    title = Markup("<caption>{}</caption>").format(caption) if caption else ""
-    head = "".join(map(_render_heading, columns))
+def _render_table(columns: Sequence[TextColumn], caption: str) -> Markup:
+    title = html(t"<caption>{caption}</caption>") if caption else ""
+    head = [_render_heading(column) for column in columns]
     rows = zip(*map(_format_cells, columns), strict=True)
-    body = "".join(f"<tr>{''.join(row)}</tr>" for row in rows)
-    return f"<table>{title}<thead><tr>{head}</tr></thead><tbody>{body}</tbody></table>"
+    body = [html(t"<tr>{row}</tr>") for row in rows]
+    return html(t"<table>{title}<thead><tr>{head}</tr></thead><tbody>{body}</tbody></table>")
 
 
-def _render_heading(column: TextColumn) -> str:
+def _render_heading(column: TextColumn) -> Markup:
     if column.kind == "number":
-        return f'<th class="n">{escape(column.name)}</th>'
+        return html(t'<th class="n">{column.name}</th>')
     width = min(max(map(len, column.cells), default=0), _READABLE)
-    least = f' style="min-width:{width}ch"' if width > len(column.name) else ""
-    return f"<th{least}>{escape(column.name)}</th>"
+    least = html(t' style="min-width:{width}ch"') if width > len(column.name) else ""
+    return html(t"<th{least}>{column.name}</th>")
 
 
-def _format_cells(column: TextColumn) -> list[str]:
+def _format_cells(column: TextColumn) -> list[Markup]:
     is_prose = max(map(len, column.cells), default=0) > _PROSE
     return [_render_cell(column.kind, text, is_prose=is_prose) for text in column.cells]
 
 
-def _render_cell(kind: str, text: str, *, is_prose: bool) -> str:
+def _render_cell(kind: str, text: str, *, is_prose: bool) -> Markup:
     """Return a `td` element, styled for the kind of its column. A log is shown as an excerpt."""
     has_long_word = any(len(word) > _LONGEST_WORD for word in text.split())
     name = _CLASSES.get(kind, "w" if has_long_word else "")
-    attributes = f' class="{name}"' if name else ""
+    attributes = html(t' class="{name}"') if name else Markup()
     if kind == "state" and (mark := tone(text)):
-        attributes += f' style="background:{mark.tint}"'
+        attributes += html(t' style="background:{mark.tint}"')
     elif is_prose:  # an untrusted notebook, as a record's is, loses `STYLE`
-        attributes += ' style="text-align:left"'
-    return f"<td{attributes}>{excerpt_html(text) if kind == 'log' else escape(text)}</td>"
+        attributes += Markup(' style="text-align:left"')
+    content = excerpt_html(text) if kind == "log" else text
+    return html(t"<td{attributes}>{content}</td>")

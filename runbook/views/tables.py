@@ -15,6 +15,9 @@ from dataclasses import dataclass, field, replace
 from numbers import Real
 from typing import TYPE_CHECKING, Any
 
+from markupsafe import Markup
+
+from runbook._util.html_text import html
 from runbook._util.stdio import VISIBLE
 from runbook.secrets import mask
 from runbook.views import table_html
@@ -85,14 +88,16 @@ class Table:
         columns = _text_columns(self.shown.iloc[:most], {name: kind for kind, names in kinds.items() for name in names})
         return [replace(column, name=self.headings.get(column.name, column.name)) for column in columns]
 
-    def _repr_html_(self) -> str:
+    def _repr_html_(self) -> Markup:
         content = table_html.render(self._text_columns(), self.caption, searchable=self.large)
-        return f'<div class="{LITERAL}">{content}</div>'
+        return html(t'<div class="{LITERAL}">{content}</div>')
 
-    def static_html(self, most: int | None = None) -> str:
+    def static_html(self, most: int | None = None) -> Markup:
         """Return HTML that needs no script, with the first `most` rows or all."""
-        more = f"<p>and {len(self.frame) - most:,} more</p>" if most is not None and most < len(self.frame) else ""
-        return table_html.render(self._text_columns(most), self.caption, searchable=False) + more
+        table = table_html.render(self._text_columns(most), self.caption, searchable=False)
+        if most is None or most >= len(self.frame):
+            return table
+        return html(t"{table}<p>and {len(self.frame) - most:,} more</p>")
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         return _draw_columns(self._text_columns(), console, options, self.caption)

@@ -8,10 +8,11 @@ all roles, it also shows which of them work; more than MANY hosts are then drawn
 import math
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
-from html import escape
 
+from markupsafe import Markup
 lazy import pandas as pd
 
+from runbook._util.html_text import html
 from runbook._util.wording import first, plural
 from runbook.site import ROLES, HostParameters, Role, Site
 from runbook.views.cells import to_typed
@@ -31,7 +32,7 @@ States = Mapping[tuple[str, Role], str]
 """The state of each role on each host, by host name and role, as a word that has a mark (`marks.mark_of`)."""
 
 # JupyterLab marks dark pages with an attribute; elsewhere the system's preference applies.
-STYLE = """
+STYLE = Markup("""
 .runbook-topology{--ink:#1f2328;--quiet:#59636e;--paper:#fff;--card:#f6f8fa;--line:#d1d9e0;background:var(--paper);
  font-family:system-ui,-apple-system,'Segoe UI',Roboto,'Helvetica Neue',Arial,sans-serif}
 @media (prefers-color-scheme:dark){.runbook-topology{--ink:#e6edf3;--quiet:#9198a1;--paper:#0d1117;--card:#161b22;
@@ -50,7 +51,7 @@ STYLE = """
 .runbook-topology .bad{stroke:#d1242f;stroke-width:2}
 .runbook-topology .alarm{fill:var(--alarm,#d1242f);font-weight:600}
 .runbook-topology .alert{fill:#d1242f;fill-opacity:.25;stroke:#d1242f}
-"""
+""")
 
 
 @dataclass(frozen=True, repr=False)
@@ -60,7 +61,7 @@ class Topology:
     site: Site
 
     @property
-    def svg(self) -> str:
+    def svg(self) -> Markup:
         """The topology as SVG."""
         return topology(self.site)
 
@@ -70,7 +71,7 @@ class Topology:
         rows = [(host.name, host.address, ", ".join(host.roles)) for host in self.site.hosts]
         return to_typed(pd.DataFrame(rows, columns=["host", "address", "roles"]))
 
-    def _repr_html_(self) -> str:
+    def _repr_html_(self) -> Markup:
         return to_html(self.svg)
 
     def __repr__(self) -> str:
@@ -78,31 +79,35 @@ class Topology:
         return "\n".join([f"{self.site.name}: {len(self.site.hosts)} hosts", *lines])
 
 
-def topology(site: Site, states: States | None = None) -> str:
+def topology(site: Site, states: States | None = None) -> Markup:
     """Return the topology of a site as SVG text, with the states of its roles if they are given."""
     present: set[Role] = {role for role in ROLES if site.having(role)}
     draw = _draw_squares if states and len(site.hosts) > MANY else _draw_cards
     cards, height = draw(site, 490 if "registry_web" in present else 410, states or {})
     description = "; ".join(f"{host.name}: {', '.join(host.roles)}" for host in site.hosts)
     parts = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" class="runbook-topology" role="img" width="100%" '
-        f'style="max-width:{WIDTH}px" viewBox="0 0 {WIDTH} {height}" preserveAspectRatio="xMidYMin meet">',
-        f"<title>Topology of {escape(site.name)}</title><desc>{escape(description)}</desc><style>{STYLE}</style>",
-        '<defs><marker id="runbook-tip" viewBox="0 0 8 8" refX="7" refY="4" markerWidth="7" markerHeight="7" '
-        'orient="auto-start-reverse"><path class="tip" d="M0 0 8 4 0 8z"/></marker></defs>',
+        html(
+            t'<svg xmlns="http://www.w3.org/2000/svg" class="runbook-topology" role="img" width="100%" '
+            t'style="max-width:{WIDTH}px" viewBox="0 0 {WIDTH} {height}" preserveAspectRatio="xMidYMin meet">'
+        ),
+        html(t"<title>Topology of {site.name}</title><desc>{description}</desc><style>{STYLE}</style>"),
+        Markup(
+            '<defs><marker id="runbook-tip" viewBox="0 0 8 8" refX="7" refY="4" markerWidth="7" markerHeight="7" '
+            'orient="auto-start-reverse"><path class="tip" d="M0 0 8 4 0 8z"/></marker></defs>'
+        ),
         _draw_users(),
         *_draw_connections(site, present),
         *(_draw_service(site, role, states or {}) for role in ROLES if role in present),
         *cards,
-        "</svg>",
+        Markup("</svg>"),
     ]
-    return "\n".join(parts)
+    return Markup("\n").join(parts)
 
 
 # services
 
 
-def _draw_service(site: Site, role: Role, states: States) -> str:
+def _draw_service(site: Site, role: Role, states: States) -> Markup:
     """Return the SVG box of a role with its hosts. With `states`, name only the hosts in the worst state."""
     facts = ROLES[role]
     left, top, width = facts.box
@@ -118,28 +123,28 @@ def _draw_service(site: Site, role: Role, states: States) -> str:
     if worst is not None:
         where = f"{worst.symbol} {where}"
     kind = "alarm" if worst is Tone.BAD else "quiet"
-    return (
-        f'<g><rect x="{left}" y="{top}" width="{width}" height="{BOX_HEIGHT}" rx="8" fill="{facts.colour}" '
-        f'fill-opacity=".13" stroke="{facts.colour}" stroke-width="1.5"/>'
-        f'<text class="name" x="{left + 12}" y="{top + 24}">{facts.title}</text>'
-        f'<text x="{left + 12}" y="{top + 43}">{escape(facts.caption.format(site=site))}</text>'
-        f'<text class="{kind}" x="{left + 12}" y="{top + 61}">{escape(where)}</text></g>'
+    return html(
+        t'<g><rect x="{left}" y="{top}" width="{width}" height="{BOX_HEIGHT}" rx="8" fill="{facts.colour}" '
+        t'fill-opacity=".13" stroke="{facts.colour}" stroke-width="1.5"/>'
+        t'<text class="name" x="{left + 12}" y="{top + 24}">{facts.title}</text>'
+        t'<text x="{left + 12}" y="{top + 43}">{facts.caption.format(site=site)}</text>'
+        t'<text class="{kind}" x="{left + 12}" y="{top + 61}">{where}</text></g>'
     )
 
 
-def _draw_users() -> str:
-    return (
-        f'<g><rect class="card" x="{MARGIN}" y="16" width="{WIDTH - 2 * MARGIN}" height="42" rx="8"/>'
-        f'<text class="name" x="{MARGIN + 12}" y="42">Users and this runbook</text>'
-        f'<text class="quiet" x="{MARGIN + 214}" y="42">browsers and HTTP at the ports below; SSH to every host</text>'
-        "</g>"
+def _draw_users() -> Markup:
+    return html(
+        t'<g><rect class="card" x="{MARGIN}" y="16" width="{WIDTH - 2 * MARGIN}" height="42" rx="8"/>'
+        t'<text class="name" x="{MARGIN + 12}" y="42">Users and this runbook</text>'
+        t'<text class="quiet" x="{MARGIN + 214}" y="42">browsers and HTTP at the ports below; SSH to every host</text>'
+        t"</g>"
     )
 
 
 # connections
 
 
-def _draw_connections(site: Site, present: set[Role]) -> Iterator[str]:
+def _draw_connections(site: Site, present: set[Role]) -> Iterator[Markup]:
     """Yield an arrow for each connection, from the client to the server, with the port of the server."""
     mesos, client_port = site.mesos, str(site.zookeeper.client_port)
     from_users: dict[Role, str] = {
@@ -193,12 +198,12 @@ def _get_middle(role: Role) -> int:
     return left + width // 2
 
 
-def _draw_arrow_down(x: int, top: int, bottom: int, label: str) -> Iterator[str]:
+def _draw_arrow_down(x: int, top: int, bottom: int, label: str) -> Iterator[Markup]:
     yield _draw_arrow(f"M{x} {top}V{bottom - 2}")
     yield _draw_label(x + 7, (top + bottom) // 2 + 4, label)
 
 
-def _draw_arrow_pair(left: Role, right: Role, port_right: str, port_left: str) -> Iterator[str]:
+def _draw_arrow_pair(left: Role, right: Role, port_right: str, port_left: str) -> Iterator[Markup]:
     """Yield arrows in both directions between neighbouring services, each with its destination port."""
     begin, end = _get_right_edge(left), ROLES[right].box[0]
     y = _get_top(left) + BOX_HEIGHT // 2
@@ -208,23 +213,23 @@ def _draw_arrow_pair(left: Role, right: Role, port_right: str, port_left: str) -
     yield _draw_label((begin + end) // 2, y + 25, port_left, "middle")
 
 
-def _draw_arrow(path: str) -> str:
-    return f'<path class="edge" d="{path}" marker-end="url(#runbook-tip)"/>'
+def _draw_arrow(path: str) -> Markup:
+    return html(t'<path class="edge" d="{path}" marker-end="url(#runbook-tip)"/>')
 
 
-def _draw_label(x: float, y: float, text: str, anchor: str = "start") -> str:
-    return f'<text class="port" x="{x}" y="{y}" text-anchor="{anchor}">{escape(text)}</text>'
+def _draw_label(x: float, y: float, text: str, anchor: str = "start") -> Markup:
+    return html(t'<text class="port" x="{x}" y="{y}" text-anchor="{anchor}">{text}</text>')
 
 
 # hosts
 
 
-def _draw_cards(site: Site, top: int, states: States) -> tuple[list[str], int]:
+def _draw_cards(site: Site, top: int, states: States) -> tuple[list[Markup], int]:
     """Return a card for each host, in rows that begin at `top`, and the resulting height of the whole picture."""
     columns = min(4, max(3, math.isqrt(len(site.hosts))))
     gap = 14
     width = (WIDTH - 2 * MARGIN - (columns - 1) * gap) // columns
-    parts: list[str] = []
+    parts: list[Markup] = []
     for begin in range(0, len(site.hosts), columns):
         hosts = site.hosts[begin : begin + columns]
         row = [_draw_card(host, width, states) for host in hosts]
@@ -232,8 +237,8 @@ def _draw_cards(site: Site, top: int, states: States) -> tuple[list[str], int]:
         for column, (content, _) in enumerate(row):
             left = MARGIN + column * (width + gap)
             kind = "card bad" if _find_worst_tone(hosts[column], states) is Tone.BAD else "card"
-            frame = f'<rect class="{kind}" width="{width}" height="{height}" rx="8"/>'
-            parts.append(f'<g transform="translate({left} {top})">{frame}{content}</g>')
+            frame = html(t'<rect class="{kind}" width="{width}" height="{height}" rx="8"/>')
+            parts.append(html(t'<g transform="translate({left} {top})">{frame}{content}</g>'))
         top += height + gap
     return parts, top + MARGIN - gap
 
@@ -247,7 +252,7 @@ def _select_worst(tones: Collection[Tone]) -> Tone | None:
     return next((tone for tone in (Tone.BAD, Tone.WARNING, Tone.QUIET, Tone.GOOD) if tone in tones), None)
 
 
-def _draw_squares(site: Site, top: int, states: States) -> tuple[list[str], int]:
+def _draw_squares(site: Site, top: int, states: States) -> tuple[list[Markup], int]:
     """Return a small square for each host in the colour of its worst state, and the height of the whole picture."""
     columns = (WIDTH - 2 * MARGIN) // _PITCH
     parts = []
@@ -256,32 +261,38 @@ def _draw_squares(site: Site, top: int, states: States) -> tuple[list[str], int]
         colour = (_find_worst_tone(host, states) or Tone.QUIET).colour
         title = ", ".join(f"{ROLES[role].title}: {states[host.name, role]}" for role in host.roles)
         parts.append(
-            f'<rect x="{x}" y="{y}" width="{_SQUARE}" height="{_SQUARE}" rx="3" fill="{colour}">'
-            f"<title>{escape(host.name)}: {escape(title)}</title></rect>"
+            html(
+                t'<rect x="{x}" y="{y}" width="{_SQUARE}" height="{_SQUARE}" rx="3" fill="{colour}">'
+                t"<title>{host.name}: {title}</title></rect>"
+            )
         )
     return parts, top + -(-len(site.hosts) // columns) * _PITCH + MARGIN
 
 
-def _draw_card(host: HostParameters, width: int, states: States) -> tuple[str, int]:
+def _draw_card(host: HostParameters, width: int, states: States) -> tuple[Markup, int]:
     """Return the card of a host without its frame, and its height."""
     parts = [
-        f'<text class="name" x="12" y="25">{escape(host.name)}</text>'
-        f'<text class="quiet" x="{width - 12}" y="25" text-anchor="end">{escape(host.address)}</text>'
+        html(
+            t'<text class="name" x="12" y="25">{host.name}</text>'
+            t'<text class="quiet" x="{width - 12}" y="25" text-anchor="end">{host.address}</text>'
+        )
     ]
     x, y = 12, 38
     for text, colour, title in _list_role_chips(host, states):
         size = round(len(text) * 6.3) + 16
         if x + size > width - 8 and x > 12:
             x, y = 12, y + 28
-        kind = ' class="alert"' if text.startswith(Tone.BAD.symbol) else ""
-        tooltip = f"<title>{escape(title)}</title>" if title else ""
+        kind = Markup(' class="alert"') if text.startswith(Tone.BAD.symbol) else ""
+        tooltip = html(t"<title>{title}</title>") if title else ""
         parts.append(
-            f'<rect{kind} x="{x}" y="{y}" width="{size}" height="22" rx="11" fill="{colour}" fill-opacity=".16" '
-            f'stroke="{colour}" stroke-opacity=".6">{tooltip}</rect><text x="{x + size / 2:g}" y="{y + 15}" '
-            f'text-anchor="middle">{escape(text)}</text>'
+            html(
+                t'<rect{kind} x="{x}" y="{y}" width="{size}" height="22" rx="11" fill="{colour}" fill-opacity=".16" '
+                t'stroke="{colour}" stroke-opacity=".6">{tooltip}</rect><text x="{x + size / 2:g}" y="{y + 15}" '
+                t'text-anchor="middle">{text}</text>'
+            )
         )
         x += size + 6
-    return "".join(parts), y + 34
+    return Markup().join(parts), y + 34
 
 
 def _list_role_chips(host: HostParameters, states: States) -> Iterable[tuple[str, str, str]]:

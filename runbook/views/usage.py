@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from html import escape
 from typing import TYPE_CHECKING, ClassVar
 
+from markupsafe import Markup
 from rich.console import Console, ConsoleOptions, RenderResult
 from rich.table import Table as RichTable
 from rich.text import Text
 
+from runbook._util.html_text import html
 from runbook._util.wording import number
 from runbook.views import svg
 from runbook.views.cells import to_typed
@@ -78,11 +79,11 @@ class Usage:
         used = frame["port_count"] - frame["port_count_free"]
         return frame.assign(port_count_used=used).sort_values("host", ignore_index=True)
 
-    def svg(self) -> str:
+    def svg(self) -> Markup:
         """Return the picture as SVG: bars for up to `FEW` active slaves, else curves. A paragraph if there is none."""
         active = self.active
         if active.empty:
-            return f"<p>{escape(self.problem or 'no active slaves')}</p>"
+            return html(t"<p>{self.problem or 'no active slaves'}</p>")
         if len(active) <= FEW:
             parts, width, height = [*self._draw_bars(active)], _LEFT + 4 * _COLUMN, 22 + len(active) * _ROW
         else:
@@ -90,7 +91,7 @@ class Usage:
         legend = svg.legend({"used": USED, "free": svg.EMPTY}, height + 6)
         return svg.picture(f"used and free on {len(active)} slaves", width, height + 26, [*parts, *legend])
 
-    def _draw_bars(self, active: pd.DataFrame) -> Iterator[str]:
+    def _draw_bars(self, active: pd.DataFrame) -> Iterator[Markup]:
         """Yield a row for each slave, with a bar for each resource."""
         for row, host in enumerate(active["host"]):
             yield svg.text(0, 38 + row * _ROW, svg.cut(host, 16))
@@ -106,7 +107,7 @@ class Usage:
                     svg.text(x, y + 11, f"{number(amounts['used'])} of {number(amounts['total'])}"),
                 )
 
-    def _draw_curves(self, active: pd.DataFrame) -> Iterator[str]:
+    def _draw_curves(self, active: pd.DataFrame) -> Iterator[Markup]:
         """Yield a panel for each resource, with the used share of each slave, highest first."""
         for panel, resource in enumerate(self.RESOURCES):
             x, y = panel % 2 * (_PANEL + 40), panel // 2 * (_HEIGHT + 62) + 34
@@ -123,12 +124,12 @@ class Usage:
             yield svg.group(
                 f"{resource.name}: {total}",
                 svg.bar(x, y, _PANEL, _HEIGHT, svg.EMPTY),
-                f'<polygon points="{x},{y + _HEIGHT} {points} {x + _PANEL},{y + _HEIGHT}" fill="{USED}"/>',
+                html(t'<polygon points="{x},{y + _HEIGHT} {points} {x + _PANEL},{y + _HEIGHT}" fill="{USED}"/>'),
             )
             yield svg.text(x, y + _HEIGHT + 15, f"{len(shares)} slaves, highest use first: {full} full, {idle} idle")
 
-    def _repr_html_(self) -> str:
-        return f'<div class="runbook-usage">{svg.to_html(self.svg())}</div>'
+    def _repr_html_(self) -> Markup:
+        return html(t'<div class="runbook-usage">{svg.to_html(self.svg())}</div>')
 
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         """Yield a table for the terminal: a row per active slave, if there are few, and the total."""

@@ -277,7 +277,7 @@ def test_no_planted_secret_is_anywhere_in_the_record(opened, fleet) -> None:
 
     assert (home / "own").read_text() == "undeclared-in-a-document\n"
     files = [path.read_text() for path in Path("outputs").rglob("*") if path.is_file()]
-    everything = _decodings("\n".join([*files, *(item._repr_html_() + repr(item) for item in shown)]))
+    everything = _decodings("\n".join([*files, *(f"{item._repr_html_()}{item!r}" for item in shown)]))
     assert "docker create --name web" in everything
     assert re.findall("undeclared-in[a-z-]*|declared-walrus|login-of-the-api", everything) == []
     hashes = [sha256(text.encode()) for text in (*contents.values(), edited, (home / "edited").read_text())]
