@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 
 from markupsafe import Markup, escape
 
+from runbook._util.html_text import html
 from runbook._util.stdio import VISIBLE
 from runbook._util.wording import first, plural
 from runbook.hosts.executions.execution import Execution, ExecutionStage, Language
@@ -15,8 +16,6 @@ HOSTS = 12
 """Maximum number of hosts that are named in a line."""
 MOST = 200
 """Maximum number of scripts in one list of HTML. The restore of a registry sends thousands of requests."""
-
-_PRE = Markup('<pre style="margin:.2em 1em;white-space:pre-wrap;overflow-wrap:anywhere">{}</pre>')
 
 
 @dataclass
@@ -78,12 +77,11 @@ def lines(executions: Iterable[Execution], *, whole: bool, with_steps: bool = Fa
 def folded(executions: Iterable[Execution], *, with_steps: bool = False) -> Markup:
     """Return each script as its main lines, which open to show the outputs and the whole text."""
     scripts = shared(executions)
-    html = Markup().join(_render_script_fold(script, with_steps) for script in scripts[:MOST])
+    folds = [_render_script_fold(script, with_steps) for script in scripts[:MOST]]
     if len(scripts) > MOST:
-        html += Markup("<p>and {:,} more, which <code>runbook record show --scripts</code> lists</p>").format(
-            len(scripts) - MOST
-        )
-    return Markup(html.translate(VISIBLE))
+        more = len(scripts) - MOST
+        folds.append(html(t"<p>and {more:,} more, which <code>runbook record show --scripts</code> lists</p>"))
+    return Markup(Markup().join(folds).translate(VISIBLE))
 
 
 def for_notebook(executions: Sequence[Execution]) -> Markup:
@@ -93,14 +91,10 @@ def for_notebook(executions: Sequence[Execution]) -> Markup:
         return Markup()
     counts = Counter(script.execution.language for script in scripts)
     heading = "Exactly what would run" if executions[0].stage is ExecutionStage.PLANNED else "Exactly what ran"
-    return Markup(
-        '<div class="runbook-ran {}"><details><summary>{}: {}</summary>'
-        '<div style="margin-left:1em">{}</div></details></div>'
-    ).format(
-        LITERAL,
-        heading,
-        ", ".join(plural(count, language) for language, count in counts.items()),
-        folded(executions, with_steps=True),
+    numbers = ", ".join(plural(count, language) for language, count in counts.items())
+    return html(
+        t'<div class="runbook-ran {LITERAL}"><details><summary>{heading}: {numbers}</summary>'
+        t'<div style="margin-left:1em">{folded(executions, with_steps=True)}</div></details></div>'
     )
 
 
@@ -108,18 +102,21 @@ def _render_script_fold(script: SharedScript, with_steps: bool) -> Markup:
     """Return a `<details>` element: a script's results and main lines, opening to its outputs and full text."""
     execution, main = script.execution, script.execution.main_lines
     step = f"{execution.step}: " if with_steps and execution.step else ""
-    summary = Markup("{}<small>{}</small>").format(step, script.verdicts)
-    summary += Markup().join(Markup("<br><code>{}</code>").format(line) for line in main)
-    body = Markup()
+    commands = [html(t"<br><code>{line}</code>") for line in main]
+    body = []
     for heading, output in script.outputs():
-        body += Markup('<p style="margin:.2em 1em">{}</p>').format(heading)
+        body.append(html(t'<p style="margin:.2em 1em">{heading}</p>'))
         if output:
-            body += _PRE.format(output)
+            body.append(_render_block(output))
     if script.has_more_lines:
         text = Markup("\n").join(_highlight_main_line(line, main) for line in execution.text.splitlines())
-        body += Markup('<p style="margin:.2em 1em">the whole {}:</p>').format(execution.language) + _PRE.format(text)
-    return Markup("<details><summary>{}</summary>{}</details>").format(summary, body)
+        body.append(html(t'<p style="margin:.2em 1em">the whole {execution.language}:</p>{_render_block(text)}'))
+    return html(t"<details><summary>{step}<small>{script.verdicts}</small>{commands}</summary>{body}</details>")
+
+
+def _render_block(text: str) -> Markup:
+    return html(t'<pre style="margin:.2em 1em;white-space:pre-wrap;overflow-wrap:anywhere">{text}</pre>')
 
 
 def _highlight_main_line(line: str, main: Sequence[str]) -> Markup:
-    return Markup("<mark>{}</mark>").format(line) if line.strip() in main else escape(line)
+    return html(t"<mark>{line}</mark>") if line.strip() in main else escape(line)
