@@ -9,7 +9,6 @@ A host is *silent* once it was found not to answer over SSH. `require_fresh_fact
 a change or a wait must not rest on it. A section that has used the cache then begins again.
 """
 
-import html
 import textwrap
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -20,11 +19,13 @@ from functools import partial
 from itertools import compress
 from typing import Any
 
+from markupsafe import Markup
 lazy import pandas as pd
 lazy from rich.console import Console, ConsoleOptions, RenderResult
 lazy from rich.text import Text
 
 from runbook._util.concurrency import poll, run_concurrently
+from runbook._util.html_text import html
 from runbook.engine.first_pass import require_fresh_facts
 from runbook.engine.modes import DOES_NOT_APPLY, Mode, Verdict
 from runbook.errors import (
@@ -173,15 +174,14 @@ class CheckResult:
         if self.outcome.table is not None:
             yield Text(folded(self.outcome.table, options.max_width))
 
-    def _repr_html_(self) -> str:
+    def _repr_html_(self) -> Markup:
         mark = MARKS[self.verdict]
-        name = html.escape(self.name)
         table = Table(self.outcome.table)._repr_html_() if self.outcome.table is not None else ""
-        hint = f"<br>hint: {html.escape(self.outcome.hint)}" if self.outcome.hint and not self.holds else ""
-        return (
-            f'<div class="runbook-check {LITERAL}"><p><b style="background:{mark.tone.tint}">{mark.symbol} {name}</b>'
-            f"{self._verdict_suffix}<br>"
-            f"{html.escape(self.outcome.text)} <small>({self.seconds:.1f} s)</small>{hint}</p>{table}</div>"
+        hint = html(t"<br>hint: {self.outcome.hint}") if self.outcome.hint and not self.holds else ""
+        return html(
+            t'<div class="runbook-check {LITERAL}"><p><b style="background:{mark.tone.tint}">'
+            t"{mark.symbol} {self.name}</b>{self._verdict_suffix}<br>"
+            t"{self.outcome.text} <small>({self.seconds:.1f} s)</small>{hint}</p>{table}</div>"
         )
 
     @property

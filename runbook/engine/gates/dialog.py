@@ -7,7 +7,6 @@ Without subshells the answer is typed, because standard input has a channel of i
 After the answer, static HTML replaces the dialog, so that the saved notebook shows it without the widget.
 """
 
-import html
 import threading
 from datetime import UTC, datetime
 from importlib.resources import files
@@ -16,7 +15,9 @@ import anywidget
 import traitlets
 from IPython.core.getipython import get_ipython
 from IPython.display import HTML, display
+from markupsafe import Markup
 
+from runbook._util.html_text import html
 from runbook._util.interactive import operator
 from runbook.engine.gates.request import RECORDED, GateAnswer, GateRequest
 from runbook.secrets import redact
@@ -74,20 +75,20 @@ def _ask_for_typed_answer(request: GateRequest, require_reason: bool) -> GateAns
     return GateAnswer(approved and bool(reason or not require_reason), "typed", reason)
 
 
-def _render_request(request: GateRequest) -> str:
+def _render_request(request: GateRequest) -> Markup:
     """Return a gate's question, values and table as HTML. For apps, show the cost, and fold the table away."""
-    table = "" if request.evidence is None else Table(request.evidence).static_html(RECORDED)
-    table = f"<div class='runbook-gate-table'>{table}</div>"
-    values = ""
+    evidence = "" if request.evidence is None else Table(request.evidence).static_html(RECORDED)
+    table = html(t"<div class='runbook-gate-table'>{evidence}</div>")
+    values = Markup()
     if text := request.values_text:
-        values = f"<pre class='runbook-gate-values' style='white-space:pre-wrap'>{html.escape(text)}</pre>"
+        values = html(t"<pre class='runbook-gate-values' style='white-space:pre-wrap'>{text}</pre>")
     if not request.shown_cost.apps:
-        return f"<p>{html.escape(request.question)}</p>{values}{table}"
-    cost = f"<p style='white-space:pre-wrap'>{html.escape(request.text)}</p>"
-    return f"{cost}{values}<details><summary>Every task and container</summary>{table}</details>"
+        return html(t"<p>{request.question}</p>{values}{table}")
+    cost = html(t"<p style='white-space:pre-wrap'>{request.text}</p>")
+    return html(t"{cost}{values}<details><summary>Every task and container</summary>{table}</details>")
 
 
-def answer_html(request: GateRequest, answer: GateAnswer) -> str:
+def answer_html(request: GateRequest, answer: GateAnswer) -> Markup:
     """Return the answer as one line of HTML that expands to show the question when clicked."""
     if answer.how:
         word, mark = ("approved", MARKS["ok"]) if answer.approved else ("refused", MARKS["failed"])
@@ -95,10 +96,10 @@ def answer_html(request: GateRequest, answer: GateAnswer) -> str:
         text += f": {redact(answer.reason)}" if answer.reason else ""
     else:
         mark, text = MARKS["skipped"], "not answered, so the change was not made"
-    return (
-        f'<details class="runbook-gate {LITERAL}"><summary><span style="background:{mark.tone.tint}">{mark.symbol} '
-        f"gate <b>{html.escape(request.name)}</b> {html.escape(text)}</span></summary>"
-        f"{_render_request(request)}</details>"
+    return html(
+        t'<details class="runbook-gate {LITERAL}"><summary><span style="background:{mark.tone.tint}">{mark.symbol} '
+        t"gate <b>{request.name}</b> {text}</span></summary>"
+        t"{_render_request(request)}</details>"
     )
 
 
