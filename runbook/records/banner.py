@@ -9,6 +9,7 @@ from typing import Any
 
 from markupsafe import Markup
 
+from runbook._util.html_text import html
 from runbook._util.stdio import VISIBLE
 from runbook.engine.outcomes import Outcome
 from runbook.records.briefing import approvals, changes, past
@@ -41,18 +42,17 @@ def build_cell(
     remarks = [*chapter.failures(history.hosts), *chapter_only.unknown, *coverage.left_out()]
     if options:
         remarks.append(f"scope: {coverage.selection}")
-    heading = Markup("<b>Chapter {}: {}</b>").format(chapter.number, _describe_outcome(chapter))
+    heading = html(t"<b>Chapter {chapter.number}: {_describe_outcome(chapter)}</b>")
     alert = _ALERTS.get(chapter.outcome, "info" if _is_partial(chapter) else "success")
+    description = Markup("<br>").join([heading, *_describe_run(history, chapter)])
     parts = [
-        Markup('<div class="alert alert-{}">{}</div>').format(
-            alert, Markup("<br>").join([heading, *_describe_run(history, chapter)])
-        ),
+        html(t'<div class="alert alert-{alert}">{description}</div>'),
         _format_lines([*_list_effect(shown, chapter), *map(Line, remarks)]),
         _link_other_runs(history, chapter),
     ]
-    html = str(Markup('<div class="{}">{}</div>').format(LITERAL, Markup().join(parts)))
+    text = str(html(t'<div class="{LITERAL}">{parts}</div>'))  # `Markup.replace` would escape the entities below
     # An empty line would end the HTML, and JupyterLab cuts out what stands between dollar signs before it reads it.
-    source = html.translate(VISIBLE).replace("\n", "&#10;").replace("$", "&#36;").replace("\\", "&#92;")
+    source = text.translate(VISIBLE).replace("\n", "&#10;").replace("$", "&#36;").replace("\\", "&#92;")
     return {"cell_type": "markdown", "id": TAG, "metadata": {"tags": [TAG]}, "source": source}
 
 
@@ -86,10 +86,10 @@ def _describe_run(history: History, chapter: ChapterHistory) -> list[Markup]:
     if not chapter.run:
         reason = history.reason
     return [
-        Markup("{} of <b>{}</b> on the site <b>{}</b>").format(chapter.mode, chapter.title, history.opened["site"]),
-        Markup("by <b>{}</b>, {:%Y-%m-%d %H:%M:%S} UTC").format(attempt.operator, began),
-        Markup("reason: <b>{}</b>").format(reason) if reason else Markup("no reason was given"),
-        Markup("record: <code>{}</code>").format(history.opened["record"]),
+        html(t"{chapter.mode} of <b>{chapter.title}</b> on the site <b>{history.opened['site']}</b>"),
+        html(t"by <b>{attempt.operator}</b>, {began:%Y-%m-%d %H:%M:%S} UTC"),
+        html(t"reason: <b>{reason}</b>") if reason else Markup("no reason was given"),
+        html(t"record: <code>{history.opened['record']}</code>"),
         Markup("Only read this notebook. If papermill runs a copy, this cell still describes that record's run."),
     ]
 
@@ -109,7 +109,7 @@ def _format_lines(lines: Iterable[Line]) -> Markup:
     """Return the lines as one indented, escaped `<pre>` block; nothing if there are none."""
     rows = (INDENT * line.depth + row.translate(VISIBLE) for line in lines for row in line.text.split("\n"))
     if text := "\n".join(rows):
-        return Markup('<pre style="margin:.5em 0;white-space:pre-wrap">{}</pre>').format(text)
+        return html(t'<pre style="margin:.5em 0;white-space:pre-wrap">{text}</pre>')
     return Markup()
 
 
@@ -122,7 +122,7 @@ def _link_other_runs(history: History, chapter: ChapterHistory) -> Markup:
     for run in runs:
         text = f"{run.mode}: {_describe_outcome(run)}"
         if run is chapter:
-            links.append(Markup("<b>{}</b> (this one)").format(text))
+            links.append(html(t"<b>{text}</b> (this one)"))
         else:
-            links.append(Markup('<a href="{}">{}</a>').format(run.notebook, text))
-    return Markup("<p>Runs of this chapter in the record: {}</p>").format(Markup(", ").join(links))
+            links.append(html(t'<a href="{run.notebook}">{text}</a>'))
+    return html(t"<p>Runs of this chapter in the record: {Markup(', ').join(links)}</p>")

@@ -10,6 +10,7 @@ from itertools import chain
 
 from markupsafe import Markup
 
+from runbook._util.html_text import html
 from runbook.engine import outcomes
 from runbook.engine.modes import Status
 from runbook.engine.outcomes import Outcome
@@ -108,4 +109,4 @@ def _add_cluster_fallback(reach: Reach, outcome: Outcome) -> Reach:
 
 def _format_attributes(reach: Reach) -> Markup:
     values = {kind: " ".join(places) for kind, places in reach.items()}
-    return Markup("").join(Markup(' data-{}="{}"').format(kind, value) for kind, value in values.items() if value)
+    return Markup().join(html(t' data-{kind}="{value}"') for kind, value in values.items() if value)

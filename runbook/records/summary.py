@@ -1,6 +1,5 @@
 """The summary of a chapter: a table of its sections, shown by its last cell."""
 
-import html
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -8,10 +7,12 @@ from functools import cached_property
 from pathlib import Path
 from typing import ClassVar
 
+from markupsafe import Markup
 lazy import pandas as pd
 lazy from rich.table import Table
 lazy from rich.text import Text
 
+from runbook._util.html_text import html
 from runbook._util.wording import chapter_heading
 from runbook.engine import outcomes
 from runbook.engine.modes import Mode
@@ -118,20 +119,18 @@ class Summary:
     def __repr__(self) -> str:
         return "\n".join([self.heading, *("  ".join(filter(None, row)) for row in self.rows()), *self.remarks()])
 
-    def _repr_html_(self) -> str:
+    def _repr_html_(self) -> Markup:
         """Return the table of sections for a notebook, coloured by outcome, with `remarks` below it."""
 
-        def line(tag: str, cells: tuple[str, ...]) -> str:
-            return "".join(f"<{tag}>{html.escape(cell)}</{tag}>" for cell in cells)
+        def line(tag: str, cells: tuple[str, ...]) -> list[Markup]:
+            return [html(t"<{tag}>{cell}</{tag}>") for cell in cells]
 
-        rows = "".join(
-            f'<tr style="background:{MARKS[row[2]].tone.tint}">{line("td", row)}</tr>' for row in self.rows()
-        )
-        remarks = "".join(f"<p>{html.escape(remark)}</p>" for remark in self.remarks())
-        return (
-            f'<div class="runbook-summary">{STYLE}<div class="rb"><table><caption>{html.escape(self.heading)}</caption>'
-            f"<thead><tr>{line('th', self.COLUMNS)}</tr></thead><tbody>{rows}</tbody></table></div>"
-            f'<div style="white-space:pre-wrap">{remarks}</div></div>'
+        rows = [html(t'<tr style="background:{MARKS[row[2]].tone.tint}">{line("td", row)}</tr>') for row in self.rows()]
+        remarks = [html(t"<p>{remark}</p>") for remark in self.remarks()]
+        return html(
+            t'<div class="runbook-summary">{STYLE}<div class="rb"><table><caption>{self.heading}</caption>'
+            t"<thead><tr>{line('th', self.COLUMNS)}</tr></thead><tbody>{rows}</tbody></table></div>"
+            t'<div style="white-space:pre-wrap">{remarks}</div></div>'
         )
 
 

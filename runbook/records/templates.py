@@ -3,7 +3,6 @@
 import base64
 import functools
 import hashlib
-import html
 import re
 from datetime import datetime
 from pathlib import Path
@@ -12,6 +11,7 @@ from typing import Any
 import jinja2
 from markupsafe import Markup
 
+from runbook._util.html_text import html
 from runbook._util.stdio import VISIBLE
 from runbook._util.wording import duration
 from runbook.views.marks import MARKS
@@ -62,4 +62,5 @@ def environment(directory: Path = HERE) -> jinja2.Environment:
 
 def _mark_up_code(text: str) -> Markup:
     """Return a text as HTML, in which backticks mark code."""
-    return Markup(re.sub("`([^`]+)`", r"<code>\1</code>", html.escape(text)))
+    parts = re.split("`([^`]+)`", text)
+    return Markup().join(html(t"<code>{part}</code>") if position % 2 else part for position, part in enumerate(parts))
