@@ -1,9 +1,11 @@
 """The HTML of the live view. It needs no script, and its colours are readable on light and dark pages."""
 
-import html
 from collections.abc import Iterable
 from dataclasses import replace
 
+from markupsafe import Markup
+
+from runbook._util.html_text import html
 from runbook._util.wording import clock, duration, first, size
 from runbook.engine.checks import CheckResult
 from runbook.engine.modes import Verdict
@@ -21,43 +23,43 @@ MOST = 6
 RUNNING = "◐"
 
 
-def status(state: LiveState, seconds: float) -> str:
+def status(state: LiveState, seconds: float) -> Markup:
     """Return HTML for the running section: the call, the elapsed time, the current host, uploads and waits."""
-    lines = [f"<b>{RUNNING} running</b> {clock(seconds)}"]
+    lines = [html(t"<b>{RUNNING} running</b> {clock(seconds)}")]
     call = next((call for call in state.calls if call.planned), None)
     if call is not None:
         done = sum(map(call.is_done, call.planned))
-        lines[0] += f" · {html.escape(call.name or 'steps')}: {done} of {len(call.planned)} hosts done"
+        lines[0] += html(t" · {call.name or 'steps'}: {done} of {len(call.planned)} hosts done")
         if call.order and done < len(call.planned):
-            lines.append(f"one host at a time: {_render_host_order(call)}")
+            lines.append(html(t"one host at a time: {_render_host_order(call)}"))
     if isinstance(last := state.parts[-1] if state.parts else None, CheckResult):
         lines.append(_render_verdict(last))
-    lines += [html.escape(state.waiting)] if state.waiting else []
+    lines += [html(t"{state.waiting}")] if state.waiting else []
     uploads = [event for event in state.active.values() if event.get("unit") == "bytes"]
     running: dict[str, list[str]] = {}
     for host, event in state.active.items():
         if event not in uploads:
             running.setdefault(event["step"], []).append(host)
-    lines += [html.escape(f"{RUNNING} {step}: {first(hosts, MOST)}") for step, hosts in running.items()]
+    lines += [html(t"{RUNNING} {step}: {first(hosts, MOST)}") for step, hosts in running.items()]
     lines += map(_render_upload, uploads[:MOST])
-    return f'<div class="runbook-live {LITERAL}">{"<br>".join(lines)}</div>'
+    return html(t'<div class="runbook-live {LITERAL}">{Markup("<br>").join(lines)}</div>')
 
 
-def parts(state: LiveState) -> str:
+def parts(state: LiveState) -> Markup:
     """Return an HTML table of the steps' results so far. Checks are left out."""
     result = _merge_calls(state.parts)
     if result is None:
-        return _wrap_in_div(())
+        return _wrap_in_div()
     table = replace(result.arrange(), heading=f"{result.name} ({result.mode}), so far:")
-    return _wrap_in_div([table.format_html()])
+    return _wrap_in_div(table.format_html())
 
 
-def final(left: Iterable[Part]) -> str:
+def final(left: Iterable[Part]) -> Markup:
     """Return HTML for the final results of these calls and checks."""
     left = list(left)
     result = _merge_calls(left)
-    steps = result._repr_html_() if result else ""
-    return _wrap_in_div([steps, _render_checks([part for part in left if isinstance(part, CheckResult)])])
+    steps = result._repr_html_() if result else Markup()
+    return _wrap_in_div(steps, _render_checks([part for part in left if isinstance(part, CheckResult)]))
 
 
 def final_text(left: Iterable[Part]) -> str:
@@ -82,63 +84,63 @@ def _merge_calls(parts: Iterable[Part]) -> ApplyResult | None:
     return ApplyResult(first(names, 2), calls[0].mode, tuple(step for call in calls for step in call.result))
 
 
-def ended(seconds: float) -> str:
+def ended(seconds: float) -> Markup:
     """Return the line that replaces the status at the end."""
-    return f'<small class="runbook-live">finished in {duration(seconds)}</small>'
+    return html(t'<small class="runbook-live">finished in {duration(seconds)}</small>')
 
 
-def _wrap_in_div(parts: Iterable[str]) -> str:
-    return f'<div class="{LITERAL}">{"".join(parts)}</div>'
+def _wrap_in_div(*parts: Markup) -> Markup:
+    return html(t'<div class="{LITERAL}">{parts}</div>')
 
 
-def _render_host_order(call: Call) -> str:
+def _render_host_order(call: Call) -> Markup:
     """Return HTML for the hosts of a rolling change in their order, each marked as done, current or pending."""
 
-    def described(host: str) -> str:
+    def described(host: str) -> Markup:
         mark = MARKS["ok"] if call.is_done(host) else PENDING
         if host == call.current:
-            return f"<b>{RUNNING} {html.escape(host)}</b>"
-        return f"{mark.symbol} {html.escape(host)}"
+            return html(t"<b>{RUNNING} {host}</b>")
+        return html(t"{mark.symbol} {host}")
 
     start = 0
     if len(call.order) > ROWS and call.current in call.order:
         start = call.order.index(call.current)
-    shown = " → ".join(map(described, call.order[start : start + ROWS]))
+    shown = Markup(" → ").join(map(described, call.order[start : start + ROWS]))
     if later := len(call.order[start + ROWS :]):
-        shown += f" and {later:,} more"
+        shown += html(t" and {later:,} more")
     return shown
 
 
-def _render_upload(event: Event) -> str:
+def _render_upload(event: Event) -> Markup:
     done, total = event["done"], event["total"]
-    label = html.escape(f"{event['host']}: {event['step']}")
-    return f'<progress value="{done}" max="{total}"></progress> {label}, {size(done)} of {size(total)}'
+    label = f"{event['host']}: {event['step']}"
+    return html(t'<progress value="{done}" max="{total}"></progress> {label}, {size(done)} of {size(total)}')
 
 
-def _render_checks(checks: list[CheckResult]) -> str:
+def _render_checks(checks: list[CheckResult]) -> Markup:
     """Return the checks as a collapsible list headed by their count. It is expanded if any check does not hold."""
     if not checks:
-        return ""
+        return Markup()
     order = [Verdict.FAILS, Verdict.NOT_EVALUATED, Verdict.HOLDS]
     worst = min(checks, key=lambda check: order.index(check.verdict))
-    heading = f"{_render_symbol(worst)} checks: {describe_checks(check.verdict_text for check in checks)}"
+    heading = html(t"{_render_symbol(worst)} checks: {describe_checks(check.verdict_text for check in checks)}")
     opened = " open" if worst.verdict is Verdict.FAILS else ""
-    return f"<details{opened}><summary>{heading}</summary>{''.join(map(_render_check, checks))}</details>"
+    return html(t"<details{opened}><summary>{heading}</summary>{[_render_check(check) for check in checks]}</details>")
 
 
-def _render_check(check: CheckResult) -> str:
+def _render_check(check: CheckResult) -> Markup:
     """Return a check's verdict and duration as HTML; if it has a table, that unfolds below the line."""
-    line = f"{_render_verdict(check)} <small>({check.seconds:.1f} s)</small>"
+    line = html(t"{_render_verdict(check)} <small>({check.seconds:.1f} s)</small>")
     if check.outcome.table is None:
-        return f'<p style="margin:.2em 1em">{line}</p>'
+        return html(t'<p style="margin:.2em 1em">{line}</p>')
     table = Table(check.outcome.table).static_html()
-    return f'<details style="margin:.2em 1em"><summary>{line}</summary>{table}</details>'
+    return html(t'<details style="margin:.2em 1em"><summary>{line}</summary>{table}</details>')
 
 
-def _render_verdict(check: CheckResult) -> str:
-    return f"{_render_symbol(check)} {html.escape(f'{check.name}: {check.outcome.text}')}"
+def _render_verdict(check: CheckResult) -> Markup:
+    return html(t"{_render_symbol(check)} {check.name}: {check.outcome.text}")
 
 
-def _render_symbol(check: CheckResult) -> str:
+def _render_symbol(check: CheckResult) -> Markup:
     mark = MARKS[check.verdict]
-    return f'<span style="background:{mark.tone.tint}">{mark.symbol}</span>'
+    return html(t'<span style="background:{mark.tone.tint}">{mark.symbol}</span>')

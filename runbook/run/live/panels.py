@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Literal, Protocol
 
 from IPython.display import display
 
+from runbook._util.html_text import html
 from runbook._util.interactive import is_interactive
 from runbook.views.tables import Table
 
@@ -58,8 +59,9 @@ class LiveTable(Table):
 
     def _ipython_display_(self) -> None:
         self.show_panel()
-        html = f'<div class="runbook-snapshot">{self.snapshot._repr_html_()}</div>'  # a panel hides it (board.css)
-        display({"text/html": html, "text/plain": repr(self.snapshot)}, raw=True)
+        # A panel hides this class (board.css).
+        content = html(t'<div class="runbook-snapshot">{self.snapshot._repr_html_()}</div>')
+        display({"text/html": content, "text/plain": repr(self.snapshot)}, raw=True)
 
 
 @dataclass(frozen=True)

@@ -1,12 +1,14 @@
 """The state of the chapters in a `runbook open` session: the last outcome of each, and what to run next."""
 
 import glob
-import html
 import json
 import os
 from dataclasses import dataclass
 from pathlib import Path
 
+from markupsafe import Markup
+
+from runbook._util.html_text import html
 from runbook._util.numbering import is_chapter_number
 from runbook._util.wording import duration
 from runbook.engine.modes import Mode
@@ -141,39 +143,36 @@ class WorkspaceState:
         lines = [f"{chapter.title}: {' '.join(filter(None, texts))}" for chapter, *texts in self.rows()]
         return "\n".join([*lines, f"{chapter.lead_in.lower()}: {chapter.title}: {action}" if chapter else action])
 
-    def _repr_html_(self) -> str:
+    def _repr_html_(self) -> Markup:
         """Return the site, the chapters as links to their notebooks, and what to do next.
 
         JupyterLab opens relative links itself. `mathjax_ignore` keeps it from reading text between dollar signs as a
         formula.
         """
         opened = self.history.opened
-        hosts = "".join(
-            _render_row(html.escape(host["name"]), html.escape(host["address"]), html.escape(", ".join(host["roles"])))
+        hosts = [
+            _render_row(host["name"], host["address"], ", ".join(host["roles"]))
             for host in opened["parameters"]["hosts"]
-        )
-        chapters = "".join(
-            _render_row(
-                _render_link(chapter.path.name, chapter.title),
-                _render_badge(status),
-                html.escape(how),
-                html.escape(failure),
-            )
+        ]
+        chapters = [
+            _render_row(_render_link(chapter.path.name, chapter.title), _render_badge(status), how, failure)
             for chapter, status, how, failure in self.rows()
-        )
+        ]
         chapter, action = self.next
-        step = f"<b>{chapter.lead_in}: {_render_link(chapter.path.name, chapter.title)}</b><br>" if chapter else ""
+        step = Markup()
+        if chapter:
+            step = html(t"<b>{chapter.lead_in}: {_render_link(chapter.path.name, chapter.title)}</b><br>")
         operations = [
             _render_link(path.relative_to(self.directory).as_posix(), path.stem.replace("_", " "))
             for path in sorted(self.directory.glob("operations/*.ipynb"))
         ]
-        others = f"<p>At any time: {', '.join(operations)}</p>" if operations else ""
-        return (
-            f'<div class="runbook-workspace mathjax_ignore"><p style="border-left:4px solid {Tone.GOOD.colour};'
-            f'padding:.4em .8em;background:{Tone.GOOD.tint}">{step}{html.escape(action)}</p>'
-            f"<table>{_render_head('chapter', 'in this record', 'last run', '')}<tbody>{chapters}</tbody></table>"
-            f"{others}"
-            f"<table>{_render_head('host', 'address', 'roles')}<tbody>{hosts}</tbody></table></div>"
+        others = html(t"<p>At any time: {Markup(', ').join(operations)}</p>") if operations else ""
+        return html(
+            t'<div class="runbook-workspace mathjax_ignore"><p style="border-left:4px solid {Tone.GOOD.colour};'
+            t'padding:.4em .8em;background:{Tone.GOOD.tint}">{step}{action}</p>'
+            t"<table>{_render_head('chapter', 'in this record', 'last run', '')}<tbody>{chapters}</tbody></table>"
+            t"{others}"
+            t"<table>{_render_head('host', 'address', 'roles')}<tbody>{hosts}</tbody></table></div>"
         )
 
 
@@ -190,11 +189,9 @@ class StatusPanel:
     def __repr__(self) -> str:
         return "\n".join([self.caption, *(": ".join(row) for row in self.rows)])
 
-    def _repr_html_(self) -> str:
-        rows = "".join(
-            _render_row(html.escape(part), _render_badge(state), html.escape(text)) for part, state, text in self.rows
-        )
-        return f'<div class="mathjax_ignore"><p>{html.escape(self.caption)}</p><table>{rows}</table></div>'
+    def _repr_html_(self) -> Markup:
+        rows = [_render_row(part, _render_badge(state), text) for part, state, text in self.rows]
+        return html(t'<div class="mathjax_ignore"><p>{self.caption}</p><table>{rows}</table></div>')
 
 
 def chapters(directory: Path | None = None) -> WorkspaceState:
@@ -245,20 +242,20 @@ def _abridge(failure: str) -> str:
     return " · ".join([first_line, *further[-3:]])
 
 
-def _render_link(path: str, text: str) -> str:
-    return f'<a href="{html.escape(path)}">{html.escape(text)}</a>'
+def _render_link(path: str, text: str) -> Markup:
+    return html(t'<a href="{path}">{text}</a>')
 
 
-def _render_head(*titles: str) -> str:
-    return f"<thead>{_render_row(*titles, tag='th')}</thead>"
+def _render_head(*titles: str) -> Markup:
+    return html(t"<thead>{_render_row(*titles, tag='th')}</thead>")
 
 
-def _render_row(*cells: str, tag: str = "td") -> str:
-    joined = "".join(f'<{tag} style="text-align:left">{cell}</{tag}>' for cell in cells)
-    return f"<tr>{joined}</tr>"
+def _render_row(*cells: str, tag: str = "td") -> Markup:
+    elements = [html(t'<{tag} style="text-align:left">{cell}</{tag}>') for cell in cells]
+    return html(t"<tr>{elements}</tr>")
 
 
-def _render_badge(status: str) -> str:
+def _render_badge(status: str) -> Markup:
     mark = UNFINISHED if status == NOT_FINISHED else mark_of(status)
     style = f"background:{mark.tone.tint};padding:.1em .5em;border-radius:3px;white-space:nowrap"
-    return f'<span style="{style}">{mark.symbol} {status}</span>'
+    return html(t'<span style="{style}">{mark.symbol} {status}</span>')
