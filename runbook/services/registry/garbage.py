@@ -12,7 +12,6 @@ Sources: 'Garbage collection' of Docker's documentation; `registry/storage/garba
 3.1, whose output is parsed here.
 """
 
-import html
 import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
@@ -20,8 +19,10 @@ from dataclasses import dataclass, field, replace
 from typing import ClassVar, NamedTuple
 
 import pandas as pd
+from markupsafe import Markup
 from rich.console import Console, ConsoleOptions, RenderResult
 
+from runbook._util.html_text import html
 from runbook._util.pipes import pipeline
 from runbook._util.shell_text import quote
 from runbook._util.stdio import print_note
@@ -144,8 +145,8 @@ class Garbage:
     def __rich_console__(self, console: Console, options: ConsoleOptions) -> RenderResult:
         yield self.table if self.blobs else str(self)
 
-    def _repr_html_(self) -> str:
-        return self.table._repr_html_() if self.blobs else f"<p>{html.escape(str(self))}</p>"
+    def _repr_html_(self) -> Markup:
+        return self.table._repr_html_() if self.blobs else html(t"<p>{self}</p>")
 
     def __repr__(self) -> str:
         return "\n".join([str(self), *(f"  {blob}" for blob in self.blobs)])
