@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 import pandas as pd
+from markupsafe import Markup
 from rich.console import Console, ConsoleOptions, RenderResult
 
 from runbook._util.concurrency import run_concurrently
@@ -107,8 +108,8 @@ class Preflight:
             yield table
             yield ""
 
-    def _repr_html_(self) -> str:
-        return "".join(table._repr_html_() for table in self.tables)
+    def _repr_html_(self) -> Markup:
+        return Markup().join(table._repr_html_() for table in self.tables)
 
     def __repr__(self) -> str:
         return "\n\n".join(map(str, self.tables))
