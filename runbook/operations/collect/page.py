@@ -35,7 +35,7 @@ def render(
         end=end,
         findings=tuple(findings),
         incidents=incidents,
-        picture=Markup(picture(begin, end, hosts, incidents)),
+        picture=picture(begin, end, hosts, incidents),
         directories=_group_by_directory(files),
         notes=notes,
         size=size,
@@ -49,15 +49,19 @@ def _group_by_directory(files: Mapping[str, int]) -> dict[str, dict[str, int]]:
     return directories
 
 
-def picture(begin: datetime, end: datetime, hosts: Sequence[str], incidents: Sequence[Incident]) -> str:
+def picture(begin: datetime, end: datetime, hosts: Sequence[str], incidents: Sequence[Incident]) -> Markup:
     """Return an SVG with a row per host on which something happened, and a mark per logged failure."""
     rows = [host for host in hosts if any(incident.host == host for incident in incidents)]
+    if not rows:
+        return Markup()
     height = len(rows) * _ROW + 30
     title = "known failures in the logs, by host and time"
-    return svg.picture(title, _LEFT + _WIDTH + 20, height, _draw_timeline(begin, end, rows, incidents)) if rows else ""
+    return svg.picture(title, _LEFT + _WIDTH + 20, height, _draw_timeline(begin, end, rows, incidents))
 
 
-def _draw_timeline(begin: datetime, end: datetime, rows: Sequence[str], incidents: Sequence[Incident]) -> Iterator[str]:
+def _draw_timeline(
+    begin: datetime, end: datetime, rows: Sequence[str], incidents: Sequence[Incident]
+) -> Iterator[Markup]:
     """Yield the SVG elements of the timeline: a line per host in `rows`, a mark per failure, and the time axis."""
     span = max(1.0, (end - begin).total_seconds())
     for row, host in enumerate(rows):

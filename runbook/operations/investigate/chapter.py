@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Annotated, Any, Self
 
 import pandas as pd
+from markupsafe import Markup
 from pydantic import Field
 
 from runbook._util.concurrency import run_concurrently
@@ -45,7 +46,7 @@ class PlottedTable(Table):
 
     chart: plots.Chart = field(kw_only=True)
 
-    def _repr_html_(self) -> str:
+    def _repr_html_(self) -> Markup:
         return self.chart.svg() + super()._repr_html_()
 
 

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from markupsafe import Markup
 
+from runbook._util.html_text import html
 from runbook._util.stdio import VISIBLE
 from runbook.views.marks import LITERAL
 
@@ -22,6 +23,6 @@ class TaskLog(str):
     def __repr__(self) -> str:
         return f"{self.heading}\n{self}".translate(VISIBLE)
 
-    def _repr_html_(self) -> str:
-        block = '<div class="{}"><b>{}</b><pre style="white-space:pre-wrap">{}</pre></div>'
-        return Markup(block).format(LITERAL, self.heading, self.translate(VISIBLE))
+    def _repr_html_(self) -> Markup:
+        text = self.translate(VISIBLE)
+        return html(t'<div class="{LITERAL}"><b>{self.heading}</b><pre style="white-space:pre-wrap">{text}</pre></div>')
