@@ -1,4 +1,4 @@
-"""The HTML that pages have in common. Everything from outside is escaped by markupsafe."""
+"""The HTML that pages have in common. Everything from outside is escaped."""
 
 from collections.abc import Iterable, Sequence
 from importlib.resources import files
@@ -8,6 +8,7 @@ lazy from pathlib import Path
 from markupsafe import Markup, escape
 lazy import pandas as pd
 
+from runbook._util.html_text import html
 from runbook._util.wording import size
 from runbook.pages.session import RUNNING
 from runbook.pages.texts import ENGLISH, PageTexts
@@ -25,43 +26,43 @@ ROWS = 50
 
 def style(package: str = "runbook.pages", name: str = "page.css") -> Markup:
     """Return a style sheet of one of the runbook's packages; by default that of all pages."""
-    css = files(package).joinpath(name).read_text(encoding="utf-8")
-    return Markup(f"<style>{css}</style>")  # trusted: a file of the runbook
+    css = Markup(files(package).joinpath(name).read_text(encoding="utf-8"))  # trusted: a file of the runbook
+    return html(t"<style>{css}</style>")
 
 
 def heading(title: str, site: Site, mode: Mode, record: Path, texts: PageTexts = ENGLISH) -> Markup:
     """Return the top of a page: its title, site, mode and record."""
-    shown_mode = Markup('<b class="rc-mode-{}">{}</b>').format(mode.value, mode.value)
-    details = Markup(escape(texts.heading)).format(
-        Markup("<b>{}</b>").format(site.name), shown_mode, texts.effects[mode.value], mono(record)
+    shown_mode = html(t'<b class="rc-mode-{mode.value}">{mode.value}</b>')
+    details = escape(texts.heading).format(
+        html(t"<b>{site.name}</b>"), shown_mode, texts.effects[mode.value], mono(record)
     )
-    return Markup('<div class="rc-heading"><h1>{}</h1><p>{}</p></div>').format(title, details)
+    return html(t'<div class="rc-heading"><h1>{title}</h1><p>{details}</p></div>')
 
 
 def section(title: str) -> Markup:
-    return Markup("<h2>{}</h2>").format(title)
+    return html(t"<h2>{title}</h2>")
 
 
-def mono(text: object) -> Markup:
-    return Markup('<span class="rc-mono">{}</span>').format(text)
+def mono(text: str | Path) -> Markup:
+    return html(t'<span class="rc-mono">{text}</span>')
 
 
 def quiet(text: str) -> Markup:
     """Return a paragraph of secondary text."""
-    return Markup('<p class="rc-quiet">{}</p>').format(text)
+    return html(t'<p class="rc-quiet">{text}</p>')
 
 
 def definitions(terms: Iterable[tuple[str, str]]) -> Markup:
     """Return the content of a `dl` element, from pairs of term and value."""
-    return Markup().join(Markup("<dt>{}</dt><dd>{}</dd>").format(term, value) for term, value in terms)
+    return Markup().join(html(t"<dt>{term}</dt><dd>{value}</dd>") for term, value in terms)
 
 
 def error(failure: RunbookError | None) -> Markup:
     """Return the message of an error and its hint; empty without an error."""
     if failure is None:
         return Markup()
-    hint = Markup("<br>{}").format(failure.hint) if failure.hint else ""
-    return Markup('<div class="rc-trouble" role="alert"><b>✗</b> {}{}</div>').format(failure.message, hint)
+    hint = html(t"<br>{failure.hint}") if failure.hint else ""
+    return html(t'<div class="rc-trouble" role="alert"><b>✗</b> {failure.message}{hint}</div>')
 
 
 # actions
@@ -69,24 +70,26 @@ def error(failure: RunbookError | None) -> Markup:
 
 def question(request: GateRequest, texts: PageTexts = ENGLISH) -> Markup:
     """Return the question at a gate, with its evidence and the values that the change sets."""
-    block = Markup('<pre class="rc-mono" style="white-space:pre-wrap;overflow-wrap:anywhere">{}</pre>')
-    values = block.format(request.values_text) if request.values else ""
-    return Markup('<div class="rc-question"><h3>{}</h3><p class="rc-quiet">{}</p>{}{}</div>').format(
-        request.question, texts.gate.format(request.name), evidence(request.evidence, texts), values
+    wrap = "white-space:pre-wrap;overflow-wrap:anywhere"
+    values = html(t'<pre class="rc-mono" style="{wrap}">{request.values_text}</pre>') if request.values else ""
+    return html(
+        t'<div class="rc-question"><h3>{request.question}</h3><p class="rc-quiet">{texts.gate.format(request.name)}</p>'
+        t"{evidence(request.evidence, texts)}{values}</div>"
     )
 
 
 def action(run: ActionRun, progress: str, texts: PageTexts = ENGLISH) -> Markup:
     """Return HTML for an action: its status and label, then its progress, its error, or its summary and diff."""
-    head = Markup("<h3>{} {}</h3>").format(_render_status(run), run.step.label)
+    head = html(t"<h3>{_render_status(run)} {run.step.label}</h3>")
     if run.error is not None:
         return head + error(run.error)
     if run.result is None:
         return head + quiet(progress)
     lines = run.result.diff.splitlines()
     more = [texts.more.format(f"{len(lines) - ROWS:,}")] if len(lines) > ROWS else []
-    diff = Markup('<pre class="rc-mono">{}</pre>').format("\n".join([*lines[:ROWS], *more])) if lines else ""
-    return head + Markup("<p>{}</p>{}").format(run.result.summary, diff)
+    shown = "\n".join([*lines[:ROWS], *more])
+    diff = html(t'<pre class="rc-mono">{shown}</pre>') if lines else ""
+    return head + html(t"<p>{run.result.summary}</p>{diff}")
 
 
 def log(runs: Sequence[ActionRun], texts: PageTexts = ENGLISH) -> Markup:
@@ -104,18 +107,14 @@ def log(runs: Sequence[ActionRun], texts: PageTexts = ENGLISH) -> Markup:
 
 def summary(session: Summary, texts: PageTexts = ENGLISH) -> Markup:
     """Return the message that the session has ended."""
-    place = Markup(escape(texts.record)).format(mono(session.directory))
-    return Markup('<div class="rc-ended" role="status"><b>{}</b>: {}. {}</div>').format(
-        texts.ended, session.outcome, place
-    )
+    place = escape(texts.record).format(mono(session.directory))
+    return html(t'<div class="rc-ended" role="status"><b>{texts.ended}</b>: {session.outcome}. {place}</div>')
 
 
 def badge(state: str, text: str = "", mark: Mark | None = None) -> Markup:
     """Return a state with its symbol and colour. `text` is shown instead of the state's own word."""
     mark = mark or mark_of(state)
-    return Markup('<span class="rc-badge rc-{}">{} {}</span>').format(
-        mark.tone.name.lower(), mark.symbol, text or state
-    )
+    return html(t'<span class="rc-badge rc-{mark.tone.name.lower()}">{mark.symbol} {text or state}</span>')
 
 
 def _render_status(run: ActionRun) -> Markup:
@@ -149,12 +148,14 @@ def evidence(frame: pd.DataFrame | None, texts: PageTexts = ENGLISH) -> Markup:
 def table(head: Sequence[str], rows: Iterable[Sequence[str]], caption: str = "", numbers: Sequence[int] = ()) -> Markup:
     """Return an HTML table. `numbers` are the positions, from 0, of the columns to align right."""
     kinds = [Markup(' class="rc-number"') if column in numbers else "" for column in range(len(head))]
+    headings = [html(t'<th scope="col"{kind}>{name}</th>') for kind, name in zip(kinds, head, strict=True)]
 
-    def cells(cell: Markup, values: Sequence[str]) -> Markup:
-        return Markup().join(cell.format(kind, value) for kind, value in zip(kinds, values, strict=True))
+    def cells(values: Sequence[str]) -> list[Markup]:
+        return [html(t"<td{kind}>{value}</td>") for kind, value in zip(kinds, values, strict=True)]
 
-    title = Markup("<caption>{}</caption>").format(caption) if caption else ""
-    lines = Markup().join(Markup("<tr>{}</tr>").format(cells(Markup("<td{}>{}</td>"), row)) for row in rows)
-    return Markup(
-        '<div class="rc-scroll"><table class="rc-table">{}<thead><tr>{}</tr></thead><tbody>{}</tbody></table></div>'
-    ).format(title, cells(Markup('<th scope="col"{}>{}</th>'), head), lines)
+    title = html(t"<caption>{caption}</caption>") if caption else ""
+    lines = [html(t"<tr>{cells(row)}</tr>") for row in rows]
+    return html(
+        t'<div class="rc-scroll"><table class="rc-table">{title}<thead><tr>{headings}</tr></thead>'
+        t"<tbody>{lines}</tbody></table></div>"
+    )

@@ -5,7 +5,8 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 import ipywidgets
-from markupsafe import Markup
+
+from runbook._util.html_text import html
 
 
 def button(label: str, pressed: Callable[[], object], tooltip: str, style: str = "") -> ipywidgets.Button:
@@ -90,7 +91,7 @@ class PagedList[Item]:
             self._updating = False
         start = self._page * self._rows
         shown = f"{start + 1:,}–{start + len(visible):,} of {len(self._items):,}" if visible else "none"
-        self.position.value = Markup("<span>{}</span>").format(shown)
+        self.position.value = html(t"<span>{shown}</span>")
         self.previous.disabled = self._page == 0
         self.next.disabled = self._page >= self._last_page
 

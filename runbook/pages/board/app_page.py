@@ -11,6 +11,7 @@ import ipywidgets
 import traitlets
 from markupsafe import Markup
 
+from runbook._util.html_text import html
 from runbook.errors import RunbookError, SecretsUnknown
 from runbook.pages.board import markup, readers, rows
 from runbook.pages.board.actions import KillTask, Restart, Scale
@@ -129,8 +130,8 @@ class AppPage:
             self.name, self._number.disabled = name, True
             markup.put(self._heading, _render_title(name, badge("", self._labels("reading"))))
             self._listed, self._instances = {}, None
-            for html in (self._definition, self._error, self._number_error):
-                markup.put(html, "")
+            for widget in (self._definition, self._error, self._number_error):
+                markup.put(widget, "")
             self.tasks.select(None)
             self.tasks.fill(())
             self.fit.fill(())
@@ -291,15 +292,15 @@ class AppPage:
             self._start(KillTask(self._site, self.name, self.tasks.selected))
 
 
-def _render_title(name: str, state: str) -> str:
-    return Markup('<h2 class="bd-app">{} {}</h2>').format(mono(name), state)
+def _render_title(name: str, state: str) -> Markup:
+    return html(t'<h2 class="bd-app">{mono(name)} {state}</h2>')
 
 
-def _render_definition(app: Mapping[str, Any]) -> str:
+def _render_definition(app: Mapping[str, Any]) -> Markup:
     """Return an app's non-empty fields as HTML. Secrets are masked, and so are all values of its environment."""
     fields = list_set_fields(mask_data(app))
     items = definitions((path, mono(MASK if path.startswith("env.") else value)) for path, value in fields)
-    return Markup('<dl class="bd-definition">{}</dl>').format(items)
+    return html(t'<dl class="bd-definition">{items}</dl>')
 
 
 _FITS = {True: "ok", False: "skipped", None: "unknown"}

@@ -8,6 +8,7 @@ from typing import Any
 import ipywidgets
 from markupsafe import Markup
 
+from runbook._util.html_text import html
 from runbook._util.wording import duration
 from runbook.cluster.causes.diagnosis import Diagnosis
 from runbook.overview.daemon_states import failure_state, instance_state, master_state
@@ -39,9 +40,8 @@ def sources(readings: Iterable[tuple[str, Reading[Any]]], now: float | None, lab
 
     `now` is in seconds since 1970. It is None once the sources are closed, because no age would stay true.
     """
-    return Markup('<div class="bd-sources" role="status">{}</div>').format(
-        Markup("").join(_render_source(name, reading, now, labels) for name, reading in readings)
-    )
+    parts = [_render_source(name, reading, now, labels) for name, reading in readings]
+    return html(t'<div class="bd-sources" role="status">{parts}</div>')
 
 
 def _render_source(name: str, reading: Reading[Any], now: float | None, labels: Labels) -> Markup:
@@ -59,9 +59,8 @@ def _render_source(name: str, reading: Reading[Any], now: float | None, labels: 
     else:
         mark, note = MARKS["ok"], _format_age(age)
     tooltip = reading.error.message if reading.error else name
-    return Markup('<span class="bd-source" title="{}">{} <span class="rc-quiet">{}</span></span>').format(
-        tooltip, badge("", name, mark), note
-    )
+    status = badge("", name, mark)
+    return html(t'<span class="bd-source" title="{tooltip}">{status} <span class="rc-quiet">{note}</span></span>')
 
 
 def _format_age(seconds: float) -> str:
@@ -89,11 +88,11 @@ def causes(diagnosis: Diagnosis, labels: Labels) -> Markup:
         (root.subject, badge("", root.cause, mark_of(root.severity)), root.evidence, root.way_out) for root in roots
     ]
     head = [labels(name) for name in ("where", "cause", "evidence", "hint")]
-    return Markup('<div class="bd-causes">{}{}</div>').format(heading(labels("causes")), table(head, rows))
+    return html(t'<div class="bd-causes">{heading(labels("causes"))}{table(head, rows)}</div>')
 
 
 def heading(text: str) -> Markup:
-    return Markup("<h3>{}</h3>").format(text)
+    return html(t"<h3>{text}</h3>")
 
 
 def title(text: str) -> ipywidgets.HTML:

@@ -1,10 +1,11 @@
-"""The HTML of the console. Everything from the registry and from the user is escaped by markupsafe."""
+"""The HTML of the console. Everything from the registry and from the user is escaped."""
 
 from collections.abc import Sequence
 from datetime import datetime
 
 from markupsafe import Markup
 
+from runbook._util.html_text import html
 from runbook._util.wording import first, plural, size
 from runbook.pages.markup import definitions, error, mono, quiet, section, table
 lazy from runbook.pages.console.repository import RepositoryContent, SharedLayer
@@ -28,7 +29,7 @@ def catalog(state: CatalogState, result: str) -> Markup:
     else:
         searched = f"{count}, read at {state.read_at:%H:%M:%S} UTC" + (", reading again …" if state.reading else "")
         searched += "; the registry has more, which are not searched" if state.truncated else ""
-    return Markup('<div class="rc-state" role="status"><b>{}</b> {}</div>').format(result, searched)
+    return html(t'<div class="rc-state" role="status"><b>{result}</b> {searched}</div>')
 
 
 # the repository
@@ -48,7 +49,7 @@ def repository_heading(content: RepositoryContent | None, reading: bool) -> Mark
 
 def tag_columns() -> Markup:
     titles = _format_tag_line("tag", "digest", "size", "layers", "created (UTC)", "same image")
-    return Markup('<div class="rc-columns-head" aria-hidden="true">{}</div>').format(titles)
+    return html(t'<div class="rc-columns-head" aria-hidden="true">{titles}</div>')
 
 
 def tag_row(content: RepositoryContent, tag: str) -> str:
@@ -88,7 +89,7 @@ def image(content: RepositoryContent, tag: str) -> Markup:
         parts = table(("platform", "manifest", "size of the manifest"), members, "Images of the index", numbers=(2,))
     else:
         parts = _render_layers(content.layers(tag))
-    return Markup("<h3>{}</h3><dl>{}</dl>{}").format(mono(tag), rows, parts)
+    return html(t"<h3>{mono(tag)}</h3><dl>{rows}</dl>{parts}")
 
 
 def _render_layers(layers: Sequence[SharedLayer]) -> Markup:
@@ -96,9 +97,9 @@ def _render_layers(layers: Sequence[SharedLayer]) -> Markup:
     rows = []
     for position, layer in enumerate(layers, 1):
         digits = layer.digest.partition(":")[2][:DIGITS]
-        digest = Markup('<span class="rc-mono" title="{}">{}</span>').format(layer.digest, digits)
+        digest = html(t'<span class="rc-mono" title="{layer.digest}">{digits}</span>')
         command = layer.command if len(layer.command) <= COMMAND else f"{layer.command[:COMMAND]}…"
-        created = Markup('<span class="rc-mono rc-wrap">{}</span>').format(command)
+        created = html(t'<span class="rc-mono rc-wrap">{command}</span>')
         rows.append((str(position), digest, size(layer.size), first(layer.tags, 6) or "–", created))
     return table(("", "layer", "size", "also in", "created by"), rows, "Layers, the lowest first", numbers=(0, 2))
 
