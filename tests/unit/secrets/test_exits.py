@@ -1,7 +1,6 @@
 """Each form of secret is planted in each source. No output may have it, and the words around it must survive."""
 
 import json
-import os
 from itertools import pairwise
 
 import nbformat
