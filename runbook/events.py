@@ -18,7 +18,7 @@ from typing import Any, ClassVar, Self
 
 from runbook._util import concurrency
 from runbook._util.wording import size
-from runbook.secrets import mask_outputs, redact_data
+from runbook.secrets import mask_output, redact_data
 
 REPORT_INTERVAL = 1.0
 """Seconds between two progress events of a stream."""
@@ -72,11 +72,19 @@ def muted() -> Iterator[None]:
         _is_muted.reset(token)
 
 
+_OF_SCRIPTS = ("sent", "would_send")
+_PROSE = ("text", "reason", "message", "summary", "error")
+
+
 def mask_event(event: Event) -> Event:
-    """Return an event without secrets. A script that was sent, and a diff, have passed the rules for their kind."""
-    if event.get("event") == "sent":
-        return dict(redact_data(event))
-    return {key: redact_data(value) if key == "diff" else mask_outputs(value) for key, value in event.items()}
+    """Return an event without known values, and with all rules applied to its prose.
+
+    Later runs read the other fields back, and a script has passed the rules for its kind.
+    """
+    masked: dict[str, Any] = redact_data(event)
+    if event.get("event") not in _OF_SCRIPTS:
+        masked |= {key: mask_output(text) for key in _PROSE if isinstance(text := masked.get(key), str)}
+    return masked
 
 
 def _notify_observers(event: Event) -> None:

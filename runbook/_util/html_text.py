@@ -12,10 +12,17 @@ def html(markup: Template) -> Markup:
     >>> print(html(t"<ul>{items}</ul>"))
     <ul><li>a&lt;b</li><li>c</li></ul>
     """
-    return Markup("".join(part if isinstance(part, str) else _fill_slot(part) for part in markup))
+    texts = iter(markup.strings)
+    parts = [next(texts)]
+    for slot, text in zip(markup.interpolations, texts, strict=True):
+        parts += _fill_slot(slot), text
+    return Markup("".join(parts))
 
 
-def _fill_slot(slot: Interpolation[object]) -> Markup:
+def _fill_slot(slot: Interpolation[object]) -> str:
+    value = slot.value
     if slot.conversion or slot.format_spec:
-        return escape(format(convert(slot.value, slot.conversion), slot.format_spec))
-    return Markup().join(slot.value) if isinstance(slot.value, list | tuple) else escape(slot.value)
+        return escape(format(convert(value, slot.conversion), slot.format_spec))
+    if isinstance(value, Markup):  # as most are; `escape` would copy it
+        return value
+    return "".join(map(escape, value)) if isinstance(value, list | tuple) else escape(value)

@@ -42,7 +42,7 @@ from runbook.errors import (
 from runbook.events import emit, emit_progress
 from runbook.hosts.facts.cache import cache
 from runbook.hosts.ssh.silence import are_all_silent
-from runbook.secrets import mask_output
+from runbook.secrets import mask_output, redact
 from runbook.views.cells import to_typed
 from runbook.views.marks import LITERAL, MARKS
 from runbook.views.tables import Table, folded, text_rows
@@ -236,7 +236,7 @@ def check(
     outcome = replace(
         last,
         text=mask_output(last.text),
-        hint=mask_output(last.hint) if last.hint else None,
+        hint=redact(last.hint) if last.hint else None,
         evaluated=last.holds or last.evaluated or blocks or (last.allowed and mode is not Mode.PLAN),
         blocks=blocks,
     )

@@ -15,6 +15,7 @@ import msgspec
 from runbook._util.hashing import sha256
 from runbook._util.ownership import make_private_directory
 from runbook.errors import RecordError
+from runbook.events import mask_event
 from runbook.fleet import page
 from runbook.fleet.history import FleetHistory, SiteState
 from runbook.fleet.order import FleetAccess, FleetOrder, FleetSite
@@ -22,7 +23,6 @@ from runbook.records import files, journal, record
 from runbook.records.journal import MALFORMED, Entry, Fault
 from runbook.records.record import REPORT
 from runbook.run.approvals import last_plan
-from runbook.secrets import mask_outputs
 
 FORMAT = 3
 """Format of new fleet records; to be increased when the same journal leads to a different `fleet.json`."""
@@ -86,7 +86,7 @@ class FleetRecord:
 
     def add(self, event: str, **fields: Any) -> None:
         """Append an event to the journal with secrets masked, sync it, update `history`, and call `listener`."""
-        entry = self._journal.append({"event": event, **mask_outputs(msgspec.to_builtins(fields))})
+        entry = self._journal.append({"event": event, **mask_event(msgspec.to_builtins(fields))})
         self.history.add(entry)
         self.listener(entry)
 

@@ -145,7 +145,7 @@ class Runbook(Readings):
         declared = {host: listed for host, listed in self._declared.items() if host not in failed}
         if outcome := self._daemons.judge(self.hosts().selected(), declared):
             # `finish` raises for it, after it has closed the record.
-            with suppress(CheckFailed), self._chapter_run.own_cells.titled("staying up"):
+            with suppress(CheckFailed), self._chapter_run.own_cells.titled("end of the run"):
                 self.check("the services and containers keep running", lambda: outcome)
 
     def _run_steps(

@@ -9,7 +9,7 @@ from runbook.secrets.exits import mask_output
 from runbook.secrets.masking import may_have_secret
 from runbook.secrets.redaction import MASK, redact
 from runbook.secrets.scripts import mask_script
-from runbook.secrets.words import is_secret_value
+from runbook.secrets.words import is_certain_secret, is_secret_value
 
 GUARD = 'raise RuntimeError("this copy of the cell is masked: run the original notebook")\n'
 """The first line of a masked cell. Otherwise it would set `***` as a password, or write `‹content›` to a file."""
@@ -17,7 +17,7 @@ GUARD = 'raise RuntimeError("this copy of the cell is masked: run the original n
 _RUNS_COMMAND = re.compile(r"\b(?:run_command|run_checked|run|Command)\(")
 _SHELL_LINE = re.compile(r"(?m)^([ \t]*!)(.*)")
 _MAGIC = re.compile(r"\A%(?=%)|^!", re.MULTILINE)
-_COMMENT = re.compile(r"(?m)(?:^|(?<=\s))# .*")
+_COMMENT = re.compile(r"(?m)(?:^|(?<=\s))#.*")
 _REFERENCE = re.compile(r"(?:env|file|keyring):")
 
 
@@ -61,11 +61,19 @@ def _find_strings(node: ast.AST, name: str = "") -> Iterator[tuple[ast.expr, str
             yield node, name, "".join(str(part.value) if isinstance(part, ast.Constant) else MASK for part in parts)
         case ast.Constant(str(text)):
             yield node, name, text
+        case ast.Constant(bytes(data)):
+            yield node, name, data.decode(errors="replace")
+        case ast.Constant(int(number)) if is_certain_secret(name, str(number)):
+            yield node, name, str(number)
+        case ast.arguments(posonlyargs=first, args=further, defaults=defaults, kwonlyargs=named, kw_defaults=values):
+            pairs = zip([*reversed([*first, *further])][: len(defaults)], reversed(defaults), strict=True)
+            for argument, default in (*pairs, *zip(named, values, strict=True)):
+                yield from _find_strings(default, argument.arg) if default else ()
         case ast.Assign([target], value) | ast.AnnAssign(target, value=ast.expr() as value):
             yield from _find_strings(target)
             yield from _find_strings(value, _name_target(target))
-        case ast.keyword(str(argument), value):
-            yield from _find_strings(value, argument)
+        case ast.keyword(str(keyword), value):
+            yield from _find_strings(value, keyword)
         case ast.Dict(keys, values):
             for key, value in zip(keys, values, strict=True):
                 yield from _find_strings(key) if key else ()

@@ -12,15 +12,17 @@ from functools import partial
 from itertools import takewhile
 from typing import Any
 
-from runbook.secrets.masking import PRIVATE_KEY, mask_data, mask_message, may_have_secret
+from runbook.secrets.masking import KEY_IN_PROSE, mask_data, mask_message, may_have_secret
 from runbook.secrets.redaction import MASK, redact, redact_data, redact_shortened, split_unfinished
 
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
-_MARKUP = re.compile(r"(<(?:style|script)\b.*?</(?:style|script)>|<[^<>]*>)", re.DOTALL)
+_MARKUP = re.compile(r"(<(?:style|script)\b.*?</(?:style|script)>|</?[A-Za-z][\w:-]*(?:[\s/][^<>]*)?>)", re.DOTALL)
+_ATTRIBUTE = re.compile(r"""\b(?:title|href|value|alt)=(["'])(.*?)\1""", re.DOTALL)
 _IS_HTML = re.compile(r"</\w+>")
+_PLAIN = ("text/plain", "text", "evalue", "traceback")
 _NO_TEXT = re.compile(r"image/(?!svg)|application/(?:pdf|javascript)|_(?!options_labels)")
 """The keys of pictures, and of a widget's code and names. A pattern would only damage these."""
-_OPEN_KEY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----(?!.*-----END)", re.DOTALL)
+_KEY_HEADER = "-----BEGIN PRIVATE KEY-----"
 _UNDECIDED = re.compile(r'(?://[^/\s]*+|\{"[^\n\r]*+)\Z')
 """The end of a text whose secrets only what follows can show: the login of a URL, and JSON."""
 _CONTEXT = 8192
@@ -39,28 +41,39 @@ def mask_output(text: str, *, is_note: bool = False) -> str:
     plain = _COLOUR.sub("", text) if "\x1b" in text else text  # a traceback colours each token
     mask_text, masked = partial(mask_message, is_note=is_note), plain
     if "\\n" in plain:  # the lines of a string, as Python or JSON shows it
-        masked = "\\n".join(map(mask_text, PRIVATE_KEY.sub(MASK, redact(plain)).split("\\n")))
+        masked = "\\n".join(map(mask_text, KEY_IN_PROSE.sub(MASK, redact(plain)).split("\\n")))
     masked = redact_shortened(mask_text(masked))
     return text if masked == plain else masked
 
 
 def mask_html(markup: str) -> str:
-    """Return HTML with `mask_output` applied to its texts, and without known values in its tags."""
+    """Return HTML with `mask_output` applied to its texts, titles and links."""
     parts = _MARKUP.split(redact_shortened(redact(markup)))
-    for position, part in enumerate(parts[::2]):
-        if may_have_secret(part) and (masked := mask_output(text := html.unescape(part))) != text:
-            parts[2 * position] = html.escape(masked, quote=False)
+    for position, part in enumerate(parts):
+        if may_have_secret(part):
+            is_tag = position % 2
+            parts[position] = _ATTRIBUTE.sub(_mask_attribute, part) if is_tag else _mask_escaped(part)
     return "".join(parts)
 
 
+def _mask_attribute(attribute: re.Match[str]) -> str:
+    return attribute[0].replace(attribute[2], _mask_escaped(attribute[2])) if attribute[2] else attribute[0]
+
+
+def _mask_escaped(escaped: str) -> str:
+    text = html.unescape(escaped)
+    masked = mask_output(text)
+    return escaped if masked == text else html.escape(masked)
+
+
 def mask_outputs(data: Any, key: str = "") -> Any:
-    """Return JSON-like data with each text masked for its kind: an event, a cell's outputs, or a widget's state."""
+    """Return JSON-like data with each text masked for its kind: a cell's outputs, or a widget's state."""
     if _NO_TEXT.match(key):
         return redact_data(data)
     if key == "application/json":
         return mask_data(data)
     if isinstance(data, str):
-        return mask_html(data) if key != "text/plain" and _IS_HTML.search(data) else mask_output(data)
+        return mask_html(data) if key not in _PLAIN and _IS_HTML.search(data) else mask_output(data)
     if isinstance(data, Mapping):
         return {redact_data(name): mask_outputs(value, str(name)) for name, value in data.items()}
     if isinstance(data, list | tuple):
@@ -99,9 +112,10 @@ class MaskedStream:
         # If a mask reaches back into what was shown, that cannot be taken back.
         is_plain = masked == whole and self._shown == self._context
         new = piece if is_plain else masked[_count_equal(self._shown, masked) :]
-        key = _OPEN_KEY.search(whole)
-        self._context = key[0] if key else whole[max(whole.rfind("\n"), whole.rfind("\r")) + 1 :][-_CONTEXT:]
-        self._shown = MASK if key else mask_output(self._context)
+        line = whole[max(whole.rfind("\n"), whole.rfind("\r")) + 1 :][-_CONTEXT:]
+        is_in_key = any(key["cut"] is not None and key.end() == len(whole) for key in KEY_IN_PROSE.finditer(whole))
+        self._context = f"{_KEY_HEADER}\n{line}" if is_in_key else line
+        self._shown = mask_output(self._context)
         return new
 
 

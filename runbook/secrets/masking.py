@@ -30,12 +30,15 @@ from runbook.secrets.words import (
     WORDS,
     compile_marks,
     is_secret_value,
+    names_secret,
     tokens_in_urls,
 )
 
 Span = tuple[int, int]
-_PLACEHOLDER = re.compile(r"""['"]?(?:env:[A-Z_]|file:[\w/~.]|keyring:\w|[…‹]|\*\*\*\\n)|"?\$\{?[A-Z_]+\}?"? """)
-"""The beginning of what a message has in the place of a secret: a reference, an omission, or a variable."""
+_PLACEHOLDER = re.compile(
+    r"""['"]?(?:env:[A-Z_]|file:[\w/~.]|keyring:\w|[…‹]|\*\*\*(?![^\s;)&|\\]))|"?\$\{?[A-Z_]+\}?"? """
+)
+"""The beginning of what a message has in the place of a secret: a reference, an omission, a mask, or a variable."""
 _SHORT = 1000  # characters; a longer text nearly always has one of the `MARKS`
 
 
@@ -84,7 +87,7 @@ def mask_message(text: str, *, is_note: bool = False) -> str:
     """
     if len(text) < _SHORT and not may_have_secret(text):
         return redact(text)
-    text = PRIVATE_KEY.sub(MASK, redact(text))
+    text = KEY_IN_PROSE.sub(MASK, redact(text))
     if not is_note:
         text = _replace_spans(text, [span for span in _find_in_json(text) if not _PLACEHOLDER.match(text, span[0])])
     return redact(_mask_by_look("".join(_mask_triggered_lines(text, _NOTE_RULES if is_note else _MESSAGE_RULES))))
@@ -205,7 +208,7 @@ _DOCKER_OPTION = r"""(?-i: -e[A-Z][A-Z0-9_]*= | (?: -[acehlmpuvw] | -[ditP]+ | -
 _PROSE = f"passw|passphrase|secret|credential|{TOKEN}|private[_-]?key"
 # Messages such as sudo's "a password is required" and MySQL's "(using password: YES)" must stay readable.
 _NO_VALUE = (
-    r"(?:is|was|are|has|must|for|of|from|in|to|and|or|not|required|expired|authentication|server|option|files?"
+    r"(?:is|was|are|has|must|for|of|from|in|to|and|or|not|that|required|expired|authentication|server|option|files?"
     r"|attempts?|\|\|?|&&)(?![^\s.,:;])"
 )
 
@@ -233,7 +236,7 @@ _PRINTED_VARIABLE: _Rules = (
     # the rest of the line if that has other options, and otherwise one word.
     (
         ("-e",),
-        rf"""{_ENV_OPTION} [\w.*-]++= (?!\*\*\*(?!\S))
+        rf"""{_ENV_OPTION} [\w.*-]++= (?!\*\*\*(?![^\s;)&|]))
             (?P<value> (?=['"]){_SHELL_WORD}
               | (?![ \t]+-) (?: [^\n]{{1,4096}}?(?=[ \t]+{_DOCKER_OPTION}) | [^\n]{{1,4096}}?[ \t]--?[a-z][^\n]* )
               | {_SHELL_WORD})""",
@@ -329,12 +332,19 @@ _FILE_RULES: _Rules = (*_CERTAIN_OPTIONS, *_SCRIPT_RULES)
 _TRIGGERS = sorted({word for words, _ in (*_RULES, *_MESSAGE_RULES, *_SCRIPT_RULES) for word in words})
 _TRIGGER = compile_marks(_TRIGGERS)
 PRIVATE_KEY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\Z)", re.DOTALL)
+KEY_IN_PROSE = re.compile(
+    r"""-----BEGIN\ [A-Z ]*PRIVATE\ KEY----- (?: (?s:.*?)-----END\ [A-Z ]*PRIVATE\ KEY-----
+      | (?P<cut> .* (?: \n [-+ ]? (?: [A-Za-z0-9+/=.…]* | (?:Proc-Type|DEK-Info):.* ) \r? (?=\n|\Z) )* ) )""",
+    re.VERBOSE,
+)
+"""A private key. One that is `cut` ends before the first line that is no part of a key, so that what follows stays."""
 _JSON_START = re.compile(r'\{\s*"|\[\s*["{]')
 _NAME_BEFORE = re.compile(
     r"""(?<![\w.*-]) (?: ([\w.*-]++)['"]?[ \t]*[:=]\s* | (-[\w.*-]++)[ \t]+ ) ['"]?\Z""", re.VERBOSE
 )
 _SUBSTITUTION = re.compile(r""""?(?:\$\{[A-Z_]+:-)?\$\((?!echo|printf)[a-z/][\w/.-]*[ )]""")
 """The beginning of a value that a command prints. A reviewer must see that command."""
+_TAKES_PATTERN = re.compile(r"\b(?:[ef]?grep|sed) [^\n|;&]*\Z")
 _DECODER = json.JSONDecoder()
 
 
@@ -409,15 +419,25 @@ def _apply_rules(text: str, rules: _Rules) -> str:
     if not _TRIGGER.search(lower):  # as in most texts
         return text
     present = {word for word in _TRIGGERS if word in lower}
-    replace = _mask_unless_placeholder if rules in (_MESSAGE_RULES, _NOTE_RULES) else _mask_matched_value
+    replace = _mask_in_message if rules in (_MESSAGE_RULES, _NOTE_RULES) else _mask_matched_value
     for words, pattern in rules:
         if not present.isdisjoint(words):
             text = _compile_rule(pattern).sub(replace, text)
     return text
 
 
-def _mask_unless_placeholder(match: re.Match[str]) -> str:
-    return match[0] if _PLACEHOLDER.match(match.string, match.start("value")) else _mask_matched_value(match)
+def _mask_in_message(match: re.Match[str]) -> str:
+    """Mask a matched value, unless it is a placeholder, a pattern of grep, or a setting that is only named like one."""
+    text, start = match.string, match.start("value")
+    named = _NAME_BEFORE.search(text, max(match.start(), start - 128), start)
+    name = named[1] or named[2] if named else ""
+    if name.endswith("-stdin") or _PLACEHOLDER.match(text, start):
+        return match[0]
+    if names_secret(name):
+        is_secret = is_secret_value(name, match["value"].strip("'\""))
+    else:
+        is_secret = not (match[0].startswith("-e") and _TAKES_PATTERN.search(text, max(0, start - 512), start))
+    return _mask_matched_value(match) if is_secret else match[0]
 
 
 def _mask_matched_value(match: re.Match[str]) -> str:

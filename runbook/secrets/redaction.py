@@ -167,7 +167,11 @@ class Redactor:
         if not self._known:
             return text
         parts = _ELLIPSIS.split(text)
-        parts[:-1:2] = [_mask_beginning(part, self._known) for part in parts[:-1:2]]
+        for position in range(0, len(parts) - 1, 2):
+            masked = _mask_beginning(parts[position], self._known)
+            beginning = parts[position][len(masked) - len(MASK) :]
+            if not (beginning.isalpha() and beginning.islower()):  # masking a word would tell how the secret begins
+                parts[position] = masked
         return "".join(parts)
 
     def split_unfinished(self, text: str) -> tuple[str, str]:

@@ -275,9 +275,9 @@ class File(_FileStep):
         return super().needed_facts
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
-        if self.mode is _USUAL_MODE and (self.secret or _shows_secret(self._bytes)):
+        if type(self) is File and self.mode is _USUAL_MODE and (self.secret or _shows_secret(self._bytes)):
             hint = 'give it mode="0600" and its reader as `owner`; if all may read it, give it mode="0644"'
-            raise StepFailed(f"{self.path} has a secret, which every user of the host could read", hint)
+            raise StepFailed("its content has a secret, which every user of the host could read", hint)
         if self._is_kept_link(host, lambda _: self._bytes):
             return None
         present = self.present(host)
@@ -429,12 +429,12 @@ class Lines(EditedFile):
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Plan the edit, as `EditedFile` does. Raises StepFailed if it would show a secret to every user."""
         change = super().plan_on(host, pending)
-        is_checked = change is not None and not self.public and self.path not in pending
+        is_checked = change is not None and not self.public and type(self) is Lines  # a subclass may set the mode
         if is_checked and _shows_secret("\n".join(line for _, line in self.lines).encode(errors="replace")):
             present = self.present(host)
             if present is None or present.mode & 0o004:
                 hint = "let only its reader read that file first; if all may read it, pass public=True"
-                raise StepFailed(f"{self.path} would get a secret, which every user of the host could read", hint)
+                raise StepFailed("a line has a secret, which every user of the host could read", hint)
         return change
 
     def _select_values(self, lines: Sequence[str]) -> Sequence[str]:

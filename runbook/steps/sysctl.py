@@ -109,7 +109,9 @@ class Sysctl(FactStep):
     def _build_file_step(self, former: str) -> File | Absent:
         if self.absent:
             return Absent(self.path)
-        return File(self.path, f"# Managed by runbook.\n{_FORMER}{former}\n{self.name} = {self._desired}\n")
+        return File(
+            self.path, f"# Managed by runbook.\n{_FORMER}{former}\n{self.name} = {self._desired}\n", mode="0644"
+        )
 
     def plan_on(self, host: HostFacts, pending: frozenset[str]) -> Change | None:
         """Return the change of the running value and the files. Raises StepFailed if the value could not last."""

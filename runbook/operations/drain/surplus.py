@@ -95,4 +95,4 @@ class OriginalSizes:
 
     def _write_file(self) -> None:
         content = {**self.sizes, "raised": {app: vars(scaling) for app, scaling in self.raised.items()}}
-        self.hosts.apply([File(SIZES, f"{json.dumps(content)}\n")])
+        self.hosts.apply([File(SIZES, f"{json.dumps(content)}\n", mode="0644")])

@@ -199,7 +199,7 @@ class MoveRegistry(Operation):
             self._former.apply([steps.container(self._previous, read_only=True, gate=None, note="read-only")])
             self.wait_until("the former registry answers", lambda: checks.answers(self._previous, None))
             self.run_step(CopiedTags(source, self._list_former_tags(source), overwritten), target)
-        self._former.apply([File(MOVED, f"{self.site.registry_address}\n")])
+        self._former.apply([File(MOVED, f"{self.site.registry_address}\n", mode="0644")])
 
     def _build_move_request(self, foreign: list[str]) -> GateRequest:
         """Return the gate request for making the former registry read-only. `foreign`: settings that are not copied."""
@@ -231,7 +231,7 @@ class MoveRegistry(Operation):
             return self._lost.abandonment()
 
         self.agree(plan, lambda request: [request])
-        self._new.apply([File(ABANDONED, f"{self._previous.registry_address}\n")])
+        self._new.apply([File(ABANDONED, f"{self._previous.registry_address}\n", mode="0644")])
 
     def _move_apps(self) -> None:
         """Give the new address to each app whose image the new registry has. Raises StepFailed for the others."""

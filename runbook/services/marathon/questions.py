@@ -206,7 +206,7 @@ def read_task_log(
         raise NotFound(f"the host of {task.id} is unknown: {task.host}", hint)
     definitions = kept_definitions(cluster, task.app) if app_of_task(task.id) and site.having("marathon") else []
     if not unknown_ok and (reason := _explain_unknown_secrets(task, definitions)):
-        message = f"the log of {task.id} may have secrets that cannot be masked: {reason}"
+        message = f"the log of {task.id} is not shown, because it cannot be masked: {reason}"
         raise SecretsUnknown(message, f"read it in `runbook board`, or in its sandbox on {task.host}")
     # Nothing tells which version an ended task ran.
     secrets = {secret for definition in definitions for secret in list_task_secrets(definition)}

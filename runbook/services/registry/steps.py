@@ -139,7 +139,7 @@ def _build_file_steps(site: Site, certificate: Certificate) -> tuple[FactStep, .
     login = credentials(site)
     return (
         Directory(FILES, mode="0700"),
-        File(CERTIFICATE_FILE, certificate.chain),
+        File(CERTIFICATE_FILE, certificate.chain, mode="0644"),
         File(f"{FILES}/key.pem", certificate.key, mode="0600", secret=True),
         *((Htpasswd(f"{FILES}/htpasswd", *login),) if login else ()),
     )
@@ -305,7 +305,7 @@ def trust_steps(
         return (service,)
     tls = site.registry.security == "tls"
     directory = f"{CERTIFICATES}/{address}"
-    certificate = (Directory(directory), File(f"{directory}/ca.crt", ca)) if tls else ()
+    certificate = (Directory(directory), File(f"{directory}/ca.crt", ca, mode="0644")) if tls else ()
     if trust.unclear:
         return (*certificate, service)
     package = (docker_steps.install(site),) if mode is Mode.PLAN else ()

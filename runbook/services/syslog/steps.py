@@ -58,8 +58,8 @@ def steps(site: Site) -> tuple[FactStep, ...]:
         raise ParameterError.of(site.file, "syslog.log_dir", message, hint)
     return (
         Directory(site.syslog.log_dir),
-        File(site.syslog.config, rules(site)),
-        File(rotation_path(site), rotation(site)),
+        File(site.syslog.config, rules(site), mode="0644"),
+        File(rotation_path(site), rotation(site), mode="0644"),
         RuleOrder(site.syslog.config, programs_of(site)),
         Service("rsyslog", restart_if_newer=(site.syslog.config,)),
     )

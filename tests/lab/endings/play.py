@@ -113,6 +113,7 @@ class Play:
         }
         self._on_node("\n".join(removals[scene.kind].format(api=api, name=scene.name) for scene in self.scenes))
         self._on_node(f"timeout 60 sh -c 'until curl -s {api}/deployments | grep -qx \"\\[ *\\]\"; do sleep 1; done'")
+        self._on_node("docker ps -aq -f status=exited -f name=mesos- | xargs -r docker rm")  # a slave's start is slow
         self._on_node("rm -rf /srv/scene-* /var/lib/runbook/added /var/lib/runbook/loaded/scene-*")
 
     def _on_node(self, script):

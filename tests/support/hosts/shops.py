@@ -46,7 +46,7 @@ class Shop:
         return self.fleet[getattr(host, "name", host)].home / name
 
     def file(self, host, content, name="etc/shop.conf", **options):
-        return File(str(self.path(host, name)), content, **OWNER, **options)
+        return File(str(self.path(host, name)), content, **{"mode": "0644", **OWNER, **options})
 
     def service(self, host, **options):
         program, watched = str(self.path(host, "shop.sh")), (str(self.path(host, "etc")), str(self.path(host)))

@@ -63,9 +63,13 @@ class FakeHosts:
         assert self.names == ("node1",)
         return []
 
-    def rolling(self, steps: Any, *, until: Any, **_: Any) -> list[Any]:
+    @property
+    def members(self) -> list[Any]:
+        return list(self)
+
+    def take_turns(self, steps: Any, turns: Any, *_: Any) -> list[Any]:
         for host in self:
-            outcome: CheckOutcome = until(host)
+            outcome: CheckOutcome = turns.until[0](host)
             self.checked.append((host.name, outcome.holds))
             if not outcome.holds:
                 break

@@ -22,7 +22,7 @@ file-with-another-content:
   shows: "-a\n+b\n"
 
 file-secret-never-has-its-content:
-  step: {File: {path: "{tree}/zk", content: "b\n", secret: true, owner: "{me}", group: "{us}"}}
+  step: {File: {path: "{tree}/zk", content: "b\n", mode: "0644", secret: true, owner: "{me}", group: "{us}"}}
   tree: {zk: "a\n"}
   plans: replace content
   shows: (secret content)

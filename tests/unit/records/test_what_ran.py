@@ -257,7 +257,7 @@ def test_no_planted_secret_is_anywhere_in_the_record(opened, fleet) -> None:
     (home / "edited").write_text(edited)
     container = Container("web", "image", environment={"DB": "undeclared-in-a-variable"})
     steps = [
-        *(File(str(home / name), text, secret=name == "secret", **OWNER) for name, text in contents.items()),
+        *(File(str(home / name), text, "0644", secret=name == "secret", **OWNER) for name, text in contents.items()),
         Lines(str(home / "edited"), [("^port=", "port=1")]),
         touch("flags", f"echo serve --api-token=undeclared-in-an-option {DECLARED} | tee /dev/stderr"),
         touch("hashes", "sha256sum ~/secret; cat ~/secret ~/secret ~/secret | base64"),

@@ -18,6 +18,7 @@ from runbook.secrets import mask
 from tests.support.running.entries import COMMANDS, NOTEBOOK, SITE, shop_in
 from tests.support.samples.secret_forms import FORMS, KNOWN, plant
 lazy from runbook.engine.diff import unified_diff
+lazy from runbook.events import mask_event
 lazy from runbook.secrets import mask_message, mask_output, mask_outputs
 lazy from runbook.secrets.cells import mask_cell
 lazy from runbook.secrets.exits import MaskedStream
@@ -141,10 +142,43 @@ def test_a_private_key_is_masked_line_by_line():
         "test -s /run/secrets || exit 1",
         "docker exec -e MYSQL_PWD=$(cat /root/mysql.pw) shop-db mysqldump -A",
         "mysql -h node1 -u test -p shop",
+        "it may have secrets that nobody knows",
     ],
 )
 def test_a_text_without_a_secret_stays(text):
     assert (mask(text), mask_output(text)) == (text, text)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "docker run img -e A=***; rm -rf /srv/data --force",
+        "password = ***; rm -rf /x",
+        "set PasswordAuthentication=no TOKEN_TTL=30 --credential=/etc/mesos/cred",
+        "docker login --password-stdin reg:5000",
+        "grep -e dataDir=/x /etc/zoo.cfg && ls -l",
+    ],
+)
+def test_an_output_keeps_its_commands_and_settings(text):
+    assert mask_output(text) == text
+
+
+def test_a_key_without_an_end_hides_no_later_output():
+    stream = MaskedStream()
+    pieces = ["-----BEGIN PRIVATE KEY-----\n", "MIIEow\n", "the next cell\n", "done\n"]
+    assert "".join(map(stream.feed, pieces)) == "***\nthe next cell\ndone\n"
+
+
+def test_an_event_keeps_what_later_runs_read_back():
+    event = {"event": "stored", "step": "clone ssh://git@h/r", "value": "ssh://git@h/r", "text": "DB_PASSWORD=tiger"}
+    assert mask_event(event) == event | {"text": "DB_PASSWORD=***"}
+
+
+@pytest.mark.parametrize(
+    "source", ['def f(a, password="tiger"): ...', 'password = b"tiger"', "password = 123456", "a = 1  #password=tiger"]
+)
+def test_a_cell_is_masked_wherever_it_names_a_secret(source):
+    assert "***" in mask_cell(source)
 
 
 def test_a_reviewer_sees_what_a_file_will_run():
@@ -154,6 +188,7 @@ def test_a_reviewer_sees_what_a_file_will_run():
 
 def test_markup_and_a_widgets_code_stay_whole():
     state = {"value": "<td>DB_PASSWORD=tiger</td><td>next</td>", "_esm": "let token=read();"}
+    assert "tiger" not in mask_outputs({"text/html": "<a href='https://me:tiger@x/'>a</a>"})["text/html"]
     assert mask_outputs(state) == state | {"value": "<td>DB_PASSWORD=***</td><td>next</td>"}
 
 

@@ -245,7 +245,7 @@ class SlaveDaemon(MesosDaemon):
         name = "tasks that the restart ended"
         lost = "".join(f"{task}\n" for task in ended if task.checkpointed)
         if lost:
-            host.apply([File(ENDED_TASKS, lost)], name=name)
+            host.apply([File(ENDED_TASKS, lost, mode="0644")], name=name)
         elif before.has_destroyed and not ended:
             host.apply([Absent(ENDED_TASKS)], name=name)
 

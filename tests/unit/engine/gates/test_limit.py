@@ -67,7 +67,7 @@ def path(fleet: Fleet) -> Path:
 
 
 def file(path: Path, content: str, secret: bool = False) -> File:
-    return File(str(path), content, owner=str(os.getuid()), group=str(os.getgid()), secret=secret)
+    return File(str(path), content, "0644", str(os.getuid()), str(os.getgid()), secret=secret)
 
 
 def line(path: Path, text: str) -> Lines:

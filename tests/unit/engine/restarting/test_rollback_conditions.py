@@ -95,7 +95,7 @@ class Cluster:
         return self.fleet[getattr(host, "name", host)].home / name
 
     def file(self, host, content, name="conf", **options) -> File:
-        return File(str(self.path(host, name)), content, **MINE, **options)
+        return File(str(self.path(host, name)), content, **{"mode": "0644", **MINE, **options})
 
     def daemon(self, host, **options) -> Daemon:
         return Daemon(self.path(host).parent, **options)

@@ -142,7 +142,7 @@ def test_start_files_are_saved_and_compared_but_not_written(
 ) -> None:
     etc = tmp_path
     monkeypatch.setattr(configuration, "start_files", start_files)
-    monkeypatch.setattr("runbook.services.docker.restart.QUERY", LaunchQuery("inherited"))
+    monkeypatch.setattr("runbook.services.docker.daemon.QUERY", LaunchQuery("inherited"))
     fleet["node1"].program("systemctl", showing(etc / "unit"))
     (etc / "unit").write_text(f"[Service]\nExecStart={etc}/wrapper\n")
     (etc / "wrapper").write_text(f"#!/bin/sh\n. {etc}/variables\nexec daemon\n")
@@ -165,7 +165,7 @@ def test_a_linked_wrapper_is_saved_without_the_files_of_the_kernel(
     part: ConfigurationPart, fleet: Fleet, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: str
 ) -> None:
     monkeypatch.setattr(configuration, "start_files", start_files)
-    monkeypatch.setattr("runbook.services.docker.restart.QUERY", LaunchQuery("inherited"))
+    monkeypatch.setattr("runbook.services.docker.daemon.QUERY", LaunchQuery("inherited"))
     fleet["node1"].program("systemctl", showing(tmp_path / "unit"))
     (tmp_path / "unit").write_text(f"[Service]\nExecStart={tmp_path}/wrapper\n")
     (tmp_path / "wrapper-2").write_text(f"#!/bin/sh\n{line}\nexec daemon --heap=300m\n")

@@ -24,7 +24,7 @@ ALIASES = {"two.test:8080": "198.51.100.2:8080"}
     ("announced", "host"), [("198.51.100.2", "node2"), ("two.test", "node2"), ("unknown.test", None)]
 )
 def test_the_leader_is_found_by_its_machine(monkeypatch, announced, host):
-    monkeypatch.setattr(observer, "_LEADS", {"marathon": observer._LEADS["marathon"]})
+    monkeypatch.setattr(observer, "DAEMON_ROLES", ("marathon",))
     monkeypatch.setattr(Marathon, "leader", lambda _: f"{announced}:8080")
     watching = observer.Observer(Site.parse(PARAMETERS, Path("site.yml")), ALIASES)
     with watching.running():

@@ -4,6 +4,7 @@ import threading
 from pathlib import Path
 
 from rehearsal.waiting import until
+from runbook.errors import SecretsUnknown
 from runbook.pages.board.app_page import MOST_ENDED, AppPage
 from runbook.pages.board.labels import Labels
 from runbook.pages.board.state import MesosState
@@ -34,11 +35,15 @@ def test_the_last_ended_tasks_follow_the_live_one_and_have_both_logs() -> None:
     marathon.put({"id": "/shop", "cmd": "false"})
     app = marathon.apps["/shop"]
     app["lastTaskFailure"] = {"taskId": names[-1], "host": "127.0.0.1", "state": "TASK_FAILED", "message": "status 1"}
+
+    def read(task, stream, is_requested):
+        if task.id == names[-2] and not is_requested:
+            raise SecretsUnknown("it cannot be masked")
+        return f"{stream}: {task.host}"
+
     with Loopback(marathon.reply) as server:
         site = Site.parse(SITE.format(port=server.port), Path("test.yml"))
-        page = AppPage(
-            site, Labels(), threading.RLock(), lambda: mesos, lambda task, stream: f"{stream}: {task.host}", print
-        )
+        page = AppPage(site, Labels(), threading.RLock(), lambda: mesos, read, print)
         page.open("/shop")
         try:
             until(lambda: page.tasks._all, seconds=20)
@@ -49,5 +54,9 @@ def test_the_last_ended_tasks_follow_the_live_one_and_have_both_logs() -> None:
             until(lambda: page._output.text == "stdout: node1", seconds=20)
             page._stream.value = "stderr"
             until(lambda: page._output.text == "stderr: node1", seconds=20)
+            page.tasks.handle({"selected": names[-2]})
+            until(lambda: page._output.text == "it cannot be masked", seconds=20)
+            page._anyway.click()
+            until(lambda: page._output.text.endswith("so they are not masked.\nstderr: node1"), seconds=20)
         finally:
             page.close()

@@ -182,8 +182,8 @@ class Damaged(FakeHosts):
         damaged = running_docker().write(workload.AWAITED, "/registry always registry:2.3.0\n")
         return {"node1": stopped_docker(), "node2": running_docker(), "node3": damaged}[name]
 
-    def rolling(self, steps: Any, *, until: Any, **options: Any) -> list[Any]:
-        self.checked += [(host.name, until(host).holds) for host in options["order"](list(self))]
+    def take_turns(self, steps: Any, turns: Any, *_: Any) -> list[Any]:
+        self.checked += [(host.name, turns.until[0](host).holds) for host in turns.hosts]
         return []
 
 

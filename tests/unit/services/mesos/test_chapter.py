@@ -71,7 +71,7 @@ def test_only_a_verify_in_batch_reuses_the_forecast_of_the_section_before(
     for module in (forecast, slaves):
         monkeypatch.setattr(module, "forecasts", read)
     monkeypatch.setattr("runbook.run.launcher.Launcher.is_batch", batch)
-    monkeypatch.setattr(Hosts, "rolling", Mock(return_value=None))
+    monkeypatch.setattr(Hosts, "take_turns", Mock(return_value=None))
     opened = opener(MesosSlaves, working_directory)(SITE, mode)
     opened.show_forecast()
     opened.start()

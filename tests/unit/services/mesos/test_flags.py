@@ -88,7 +88,7 @@ def test_a_missing_flag_and_a_login_are_reported_without_secrets() -> None:
 
 @pytest.fixture
 def path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setattr(mesos_flags, "File", lambda path, content: File(path, content, owner=ME, group=MY_GROUP))
+    monkeypatch.setattr(mesos_flags, "File", lambda *given, **more: File(*given, **more, owner=ME, group=MY_GROUP))
     return tmp_path / "resources"
 
 

@@ -249,7 +249,7 @@ def test_tasks_of_a_slave_that_the_leader_does_not_list_are_unknown() -> None:
 
 
 class Rollout:
-    """The arguments with which `roll_out` calls `rolling`, on one slave whose forecast, log and leader a test sets."""
+    """The steps and `Turns` of `roll_out`, on one slave whose forecast, log and leader a test sets."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.forecast, self.log, self.leader = RESTARTING, "", copy.deepcopy(LEADER)
@@ -266,7 +266,9 @@ class Rollout:
         on_models(monkeypatch, lambda _: MesosHost(log=self.log))
         self.applied: list[FactStep] = []
         monkeypatch.setattr(Hosts, "apply", lambda _, steps, name: self.applied.extend(steps))
-        monkeypatch.setattr(Hosts, "rolling", lambda _, steps, **more: vars(self).update(more, steps=steps))
+        monkeypatch.setattr(
+            Hosts, "take_turns", lambda _, steps, turns, *__: vars(self).update(vars(turns), steps=steps)
+        )
 
     def begin(self) -> Any:
         slaves.SlaveDaemon(Hosts.of(SITE, mode="apply").only("node1")).start()
@@ -276,7 +278,7 @@ class Rollout:
         return next(step for step in vars(self)["steps"](SITE.hosts[0]) if step.label == label)
 
     def is_back(self) -> CheckOutcome:
-        outcome: CheckOutcome = vars(self)["until"](SITE.hosts[0])
+        outcome: CheckOutcome = vars(self)["until"][0](SITE.hosts[0])
         return outcome
 
     def end_mysql(self, state: str) -> None:
@@ -312,7 +314,7 @@ def test_a_restart_that_ends_a_task_stops_the_rollout(rollout: Rollout, state: s
 def test_a_rollback_that_came_too_late_for_a_task_warns_once(rollout: Rollout, emitted, state, warnings) -> None:
     evaluated(rollout.begin(), RESTART)
     rollout.end_mysql(state)
-    assert all(vars(rollout)["works"](SITE.hosts[0]).holds for _ in range(2))
+    assert all(vars(rollout)["works"][0](SITE.hosts[0]).holds for _ in range(2))
     assert [str(MYSQL) in event["text"] for event in emitted if event["event"] == "note"] == [True] * warnings
 
 

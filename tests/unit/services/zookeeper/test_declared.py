@@ -10,6 +10,7 @@ from runbook.engine.modes import Mode
 from runbook.errors import StepFailed
 from runbook.services.zookeeper.chapter import ZooKeeper
 from runbook.services.zookeeper.config import ZooCfg
+from runbook.services.zookeeper.daemon import ZooKeeperDaemon
 from runbook.services.zookeeper.running import RunningMember, RunningSettings, running_differences
 from runbook.services.zookeeper.settings import declarable
 from runbook.services.zookeeper.steps import service, settings
@@ -82,8 +83,9 @@ def test_what_adopt_may_declare() -> None:
 def test_a_running_member_gets_its_settings_only_with_its_restart(monkeypatch: pytest.MonkeyPatch) -> None:
     desired, host, calls = site(settings={"clientPortAddress": "192.0.2.9"}), member(), {}
     on_models(monkeypatch, lambda _: host)
-    for method in ("apply", "rolling"):
-        monkeypatch.setattr(Hosts, method, lambda _, steps, name, **options: calls.update({name: steps}) or MagicMock())
+    monkeypatch.setattr(Hosts, "apply", lambda _, steps, name, **options: calls.update({name: steps}) or MagicMock())
+    monkeypatch.setattr(Hosts, "take_turns", lambda hosts, steps, _, name, *more: hosts.apply(steps, name))
+    monkeypatch.setattr(ZooKeeperDaemon, "order", lambda _, hosts: hosts)
     monkeypatch.setattr(RunningMember, "settings", lambda *_: None)
     monkeypatch.setattr(ZooKeeper, "store", lambda *_: None)
     chapter = ZooKeeper(desired, Mode.APPLY)
