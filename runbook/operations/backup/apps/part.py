@@ -13,6 +13,7 @@ from typing import Any
 
 import pandas as pd
 
+from runbook._util.concurrency import poll
 from runbook._util.wording import first, plural
 from runbook.cluster.cluster import Cluster
 from runbook.engine.change import Change
@@ -44,14 +45,16 @@ from runbook.services.marathon.apps.deployments import AbsentApp, DeployedApp
 from runbook.services.marathon.apps.own_apps import NAMED, check_tasks_last, dependency_runs
 from runbook.services.marathon.apps.shared_data import DataWriters
 from runbook.services.marathon.apps.steps import require_secret_files
-from runbook.services.marathon.client import Json, Marathon
+from runbook.services.marathon.client import ELECTING, Json, Marathon
 from runbook.services.marathon.definitions import STATE, App, field_values, without_fields
 from runbook.services.marathon.model import MarathonApp
 from runbook.services.marathon.normal_form import dependencies_of, docker_of
-from runbook.services.marathon.questions import defined_apps, listed_apps, running_deployments
+from runbook.services.marathon.questions import defined_apps, leader_info, listed_apps, running_deployments
 from runbook.steps.api import SILENT
 from runbook.store import Backup, BackupWriter
 
+_ELECTION = 60.0
+"""Seconds for which the end of a restore waits for a leader of Marathon."""
 ENTRY = "apps/apps.json"
 """Has `apps`, each with `definition`, `hosts` of its tasks, and `ran`; `groups`, their dependencies; `registry`, its
 address; and from format 2 on `version`, that of Marathon."""
@@ -269,9 +272,18 @@ class AppDefinitions(RestorablePart):
         """Watch the tasks of the restored apps, and of the selected ones that have just lost one."""
         saved = backup.json(ENTRY)["apps"]
         names = {name for name in self.selection.apps or saved if saved[name]["ran"]} - {self._mysql_app_id}
+        poll(self._has_leader, seconds=_ELECTION)
         listed = [app for app in listed_apps(Cluster(self.site)) if app["id"] in names]
         changed = [{"id": name} for name in names if f"app {name}" in restored]  # one may have been deleted since
         check_tasks_last(self.site, changed, listed)
+
+    def _has_leader(self) -> bool:
+        """Return False while Marathon elects a leader. Raises ServiceError for any other trouble."""
+        try:
+            leader_info(Cluster(self.site))
+        except ELECTING:
+            return False
+        return True
 
     def _restore_app(
         self, planner: AppPlanner, images: AppImages, item: AppRestore, saved: Mapping[str, SavedApp]

@@ -3,7 +3,7 @@
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from runbook._util.concurrency import poll
 from runbook.cluster.causes import ExaminedCluster
@@ -22,6 +22,7 @@ from runbook.services.marathon.apps.staying_up import (
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.model import MarathonApp, seconds
+from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.model import TaskRecord
 from runbook.site import Site
 
@@ -116,12 +117,19 @@ def watch_apps(site: Site, marathon: Marathon, names: Collection[str]) -> CheckO
         return CheckOutcome(True, f"watched them for {limit} s, and none has died")
     dead = dict(sorted(watch.dead.items()))
     causes = [
-        f"{name}: a task {describe_death(task)}" if task else str(explain_app(marathon, name))
+        f"{name}: a task {describe_death(task)}" if task else _explain_failure(site, marathon, name)
         for name, task in dead.items()
     ]
     text = "\n".join([f"the new tasks of {', '.join(dead)} end after their start", *causes])
     has_finished = any(task and task.state == "TASK_FINISHED" for task in dead.values())
     return CheckOutcome(False, text, hint=ON_PURPOSE_HINT if has_finished else HINT, final=True)
+
+
+def _explain_failure(site: Site, marathon: Marathon, name: str) -> str:
+    """Return the findings about an app, each with the name of its host."""
+    names = host_names(site)
+    named = (replace(item, subject=names.get(item.subject, item.subject)) for item in explain_app(marathon, name))
+    return "\n".join(f"{name}: {finding}" for finding in named) or f"{name}: a task has failed"
 
 
 def _find_failed_task(app: MarathonApp, now: float) -> _Run | None:

@@ -97,6 +97,14 @@ def test_a_restored_app_whose_tasks_keep_failing_is_reported(apps: Apps, restore
     apps.part("/good").check_working(backup, restored)
 
 
+def test_the_end_of_a_restore_awaits_an_election(apps: Apps, monkeypatch: pytest.MonkeyPatch) -> None:
+    apps.put("/web")
+    backup, ask = apps.save(), Mock(side_effect=[NoLeader("no leader"), {}])
+    monkeypatch.setattr("runbook.operations.backup.apps.part.leader_info", ask)
+    apps.part().check_working(backup, ["app /web"])
+    assert ask.call_count == 2
+
+
 @pytest.mark.parametrize(("deployed", "holds"), [("/web", False), ("/same", True)])
 def test_deployment_that_locks_an_app_is_found_before_any_change(
     apps: Apps, monkeypatch: pytest.MonkeyPatch, deployed: str, holds: bool
