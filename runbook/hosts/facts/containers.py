@@ -216,12 +216,15 @@ class ContainerEvents(SingleFact[tuple[ContainerEvent, ...]]):
     id: str
 
     program = DockerFact.program
-    # A whole second would leave out the latest events, and a time in the future is awaited.
+    # A whole second would leave out the latest events, and a time in the future is awaited. The id tells no
+    # event from no answer.
     script = """\
+docker inspect --type container -f '{{.Id}}' "$1" || exit
 exec docker events --since 1 --until "$(date +%s.%N)" --filter "container=$1" --filter event=start --filter event=die"""
 
     def read(self, fetched: Fetched) -> tuple[ContainerEvent, ...]:
-        rows = (line.split()[:3] for line in fetched.out.splitlines())
+        _id, *lines = fetched.out.splitlines()
+        rows = (line.split()[:3] for line in lines)
         return tuple(ContainerEvent(datetime.fromisoformat(time).timestamp(), action) for time, _, action in rows)
 
 

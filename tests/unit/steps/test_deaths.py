@@ -99,7 +99,7 @@ def test_an_old_service_needs_no_journal():
 def test_a_container_counts_only_dockers_own_restarts(actions, restarts, is_dying):
     times = [datetime.fromtimestamp(CLOCK.now - 8 * age, UTC).isoformat() for age in range(4, -1, -1)]
     printed = "".join(f"{time} container {action} abc (image=web)\n" for time in times for action in actions)
-    host = ModelHost(given={ContainerEvents: ContainerEvents("abc").read(Fetched(0, printed))})
+    host = ModelHost(given={ContainerEvents: ContainerEvents("abc").read(Fetched(0, f"abc\n{printed}"))})
     state = {"Running": True, "StartedAt": times[-1]}
     deaths = list_container_deaths(
         host.facts(), ContainerDetails({"Id": "abc", "RestartCount": restarts, "State": state})
