@@ -54,6 +54,9 @@ class Outcome(StrEnum):
 INTERRUPTED = "interrupted"
 """How the outcome `died` is shown for a run that was asked to stop, and did so at a safe point."""
 
+REFUSED = "refused"
+"""How a section, or an action on a page, is shown that changed nothing because of a refusal."""
+
 EXIT_STATUSES = {Outcome.INCOMPLETE: 1, Outcome.FAILED: 1, Outcome.DRIFT: 3, Outcome.DIED: 4}
 """Exit statuses of the command by outcome; 0 for other outcomes."""
 

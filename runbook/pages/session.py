@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from runbook.engine.modes import Status
+from runbook.engine.outcomes import REFUSED
 from runbook.engine.results import StepResult
 from runbook.errors import RunbookError
 from runbook.pages.gate import PageGate
@@ -32,10 +33,12 @@ class ActionRun:
 
     @property
     def status(self) -> str:
-        """How the action ended, or RUNNING."""
+        """How the action ended, or RUNNING. A step is only skipped if its gate or the current state refuses it."""
         if self.error is not None:
             return Status.FAILED.value
-        return self.result.status.value if self.result else RUNNING
+        if self.result is None:
+            return RUNNING
+        return REFUSED if self.result.status is Status.SKIPPED else self.result.status.value
 
 
 class ActionSession:

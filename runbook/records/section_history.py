@@ -158,9 +158,12 @@ class SectionHistory:
         """The outcome as it is shown.
 
         `does not apply`: the section has only such checks. `does not hold yet`: a check fails, which a plan tolerates.
+        `refused`: a gate was not approved, and nothing was changed.
         """
         if self.is_interrupted:
             return outcomes.INTERRUPTED
+        if self.refusals and self.outcome.is_omission:
+            return outcomes.REFUSED
         verdicts = {check.verdict_text for check in self.checks}
         if self.outcome is Outcome.NOT_EVALUATED and verdicts == {DOES_NOT_APPLY}:
             return DOES_NOT_APPLY

@@ -57,6 +57,7 @@ MARKS: Mapping[str, Mark] = {
     "died": Mark("✗", Tone.BAD),
     "interrupted": Mark("✗", Tone.BAD),
     "skipped": Mark("–", Tone.QUIET),
+    "refused": Mark("⊘", Tone.WARNING),
     "done": Mark("·", Tone.QUIET),
     "partial": Mark("◐", Tone.QUIET),
     "unreachable": Mark("⚡", Tone.BAD),

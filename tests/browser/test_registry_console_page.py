@@ -248,7 +248,7 @@ def test_a_deletion_asks_again_for_a_tag_that_moved_meanwhile(shop: Pusher, regi
     press(page, "Approve")
     expect(page.locator(".rc-page")).to_contain_text(moved["digest"].removeprefix("sha256:")[:12])
     press(page, "Refuse")
-    expect(page.locator(".rc-log")).to_contain_text("skipped")
+    expect(page.locator(".rc-log")).to_contain_text("refused")
     assert sorted(tags(registry, "web/shop")) == ["1.0", "1.1", "stable"]
 
 
@@ -321,7 +321,7 @@ def test_the_question_names_the_app_whose_tag_moves(
             expect(page.get_by_role("heading", name="the tag is used by app /shop")).to_be_in_viewport(ratio=0.9)
             expect(page.get_by_role("button", name="Refuse")).to_be_in_viewport(ratio=0.9)
             press(page, "Refuse")
-            expect(page.locator(".rc-log")).to_contain_text("skipped")
+            expect(page.locator(".rc-log")).to_contain_text("refused")
 
 
 def test_content_of_the_registry_is_not_executed(registry: Running, page: Page) -> None:

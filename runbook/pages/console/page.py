@@ -15,6 +15,7 @@ import ipywidgets
 
 from runbook._util.wording import plural
 from runbook.engine.modes import Mode
+from runbook.engine.outcomes import REFUSED
 from runbook.errors import RunbookError
 from runbook.pages.console import markup
 from runbook.pages.console.repository import RepositoryContent, RepositoryReader
@@ -174,8 +175,10 @@ class ConsolePage:
         token.sleep(delay)
         query = SearchQuery.parse(text, self._address)
         names = self._index.state.search(query)
+        if not names and (by_digest := SearchQuery.of_digest(text)):
+            query, names = by_digest, list(self._index.state.names)
         summary = ""
-        if query.tag is not None:
+        if query.needs_tags:
 
             def progress(results: list[SearchResult], searched: int) -> None:
                 count = f"{plural(len(results), 'tag')} so far, in {searched:,} of {len(names):,} repositories …"
@@ -326,6 +329,8 @@ class ConsolePage:
                 self._schedule_search(self._search.value)
                 if content is not None and content.name == repository:
                     self._open_repository(repository, tag)
+            case CollectGarbage() if run.status != REFUSED:  # it removes repositories without images
+                self._read_again()
         self.show_session()
 
     def _open_form(self) -> None:

@@ -9,11 +9,13 @@ import threading
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from functools import partial
+from itertools import compress
 
 from runbook.errors import RunbookError
 from runbook.pages.workers import CancelToken, Throttle
 from runbook.services.registry.client import Registry
-from runbook.services.registry.names import image_reference
+from runbook.services.registry.names import image_reference, is_digest
 
 BATCH = 64
 """Number of repositories whose tags are requested together. A cancelled search stops after the current batch."""
@@ -23,6 +25,7 @@ TAGS = 500_000
 """Maximum number of tags in memory."""
 RESULTS = 10_000
 """Maximum number of tags in the result of a search."""
+_DIGEST = re.compile(r"(?:sha256:)?[0-9a-f]{6,64}")
 
 
 @dataclass(frozen=True)
@@ -41,6 +44,7 @@ class SearchQuery:
     """A search query: words to find in repository names, and optionally a partial tag or a digest.
 
     Written like references in Docker: `web shop`, `shop:1.2`, `shop@sha256:…`, optionally after the registry's address.
+    The first digits of a digest are enough.
     """
 
     words: tuple[str, ...] = ()
@@ -58,6 +62,19 @@ class SearchQuery:
             return cls(tuple(names.lower().split()), digest=digest.strip().lower())
         names, colon, tag = text.partition(":")
         return cls(tuple(names.lower().split()), tag=tag.strip().lower() if colon else None)
+
+    @classmethod
+    def of_digest(cls, text: str) -> SearchQuery | None:
+        """Return the search of all repositories for `text` as a digest; None if it does not look like one."""
+        text = text.strip().lower()
+        return cls(digest=text) if _DIGEST.fullmatch(text) else None
+
+    @property
+    def needs_tags(self) -> bool:
+        """Whether the tags must be read. A repository answers for a whole digest, even if no tag has it."""
+        if self.digest is None:
+            return self.tag is not None
+        return not (self.words and is_digest(self.digest))
 
     def rank(self, name: str) -> int | None:
         """Return how well a repository matches: 0 is best, None is no match."""
@@ -164,11 +181,24 @@ class CatalogIndex:
             if show_progress():
                 progress(list(results), start)
             batch = repositories[start : start + BATCH]
-            for repository, tags in zip(batch, self.registry.map(self._read_tags, batch), strict=True):
-                results += (SearchResult(repository, tag) for tag in tags if (query.tag or "") in tag.lower())
+            found = [
+                SearchResult(repository, tag)
+                for repository, tags in zip(batch, self.registry.map(self._read_tags, batch), strict=True)
+                for tag in tags
+                if (query.tag or "") in tag.lower()
+            ]
+            if digits := (query.digest or "").rpartition(":")[2]:
+                found = list(compress(found, self.registry.map(partial(self._has_digest, digits, token), found)))
+            results += found
             if len(results) > RESULTS:
                 break
         return results[:RESULTS]
+
+    def _has_digest(self, digits: str, token: CancelToken, result: SearchResult) -> bool:
+        """Ask the registry whether the digest of a tag begins with `digits`."""
+        token.check()
+        digest = self.registry.find_digest(result.repository, result.reference or "") or ""
+        return digest.partition(":")[2].startswith(digits)
 
     def _read_tags(self, repository: str) -> tuple[str, ...]:
         """Return a repository's tags from the cache, or read them and cache them if there is room."""

@@ -102,9 +102,13 @@ def test_each_action_is_a_section_of_the_record(registry: FakeRegistry, open_con
 def test_a_refused_action_does_not_fail_its_section(open_console: Open) -> None:
     console = open_console()
     console.session.start(DELETE)
-    assert answer(console, approved=False).status == "skipped"
+    assert answer(console, approved=False).status == "refused"
     assert recorded(console, "gate")[0]["answer"] == "refused"
     assert recorded(console, "section_finished")[0]["outcome"] == "skipped"
+    summary = console.end()
+    assert summary is not None
+    assert [section.outcome_text for section in summary.chapter.sections if section.gates] == ["refused"]
+    assert "⊘ refused" in (console.directory / "report.html").read_text()
 
 
 def test_an_image_in_use_does_not_fail_the_session(open_console: Open, monkeypatch: pytest.MonkeyPatch) -> None:

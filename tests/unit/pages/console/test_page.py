@@ -3,13 +3,14 @@
 import json
 import threading
 from collections.abc import Callable, Iterator
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
 import ipywidgets
 import pytest
 
-from runbook.engine.modes import Mode
+from runbook.engine.modes import Mode, Status
 from runbook.engine.results import ApplyResult, StepResult
 from runbook.errors import DeleteDisabled, EndpointUnreachable, GateRefused
 from runbook.pages.console import page as page_module
@@ -18,6 +19,7 @@ from runbook.pages.console.search import SearchQuery, SearchResult, newest_first
 from runbook.pages.gate import PageApproval
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.workers import CancelToken, Worker
+from runbook.services.registry.garbage import CollectGarbage
 from runbook.steps import api
 from tests.support.doubles.registry import FakeRegistry, digest
 from tests.support.running.page_widgets import until, widgets
@@ -328,6 +330,26 @@ def test_a_digest_in_the_search_is_shown_with_its_tags(shop: FakeRegistry, open_
     assert "1.1, stable" in page._image.value
 
 
+@pytest.mark.parametrize("form", ["{}", "sha256:{}", "shop@{}", "shop@sha256:{}"])
+def test_a_short_digest_finds_its_tags(shop: FakeRegistry, open_page: Open, form: str) -> None:
+    digits = shop.content["web/shop"]["1.1"].digest.removeprefix("sha256:")[:12]
+    assert sorted(search(open_page(), form.format(digits))) == ["web/shop:1.1", "web/shop:stable"]
+
+
+def test_a_repository_whose_name_looks_like_a_digest_is_found(shop: FakeRegistry, open_page: Open) -> None:
+    shop.push("facade", "1.0", "base")
+    assert search(open_page(), "facade") == ("facade",)
+
+
+def test_a_repository_that_was_collected_leaves_the_list(shop: FakeRegistry, open_page: Open) -> None:
+    page = open_page()
+    select(page, "web/shop")
+    del shop.content["web/shop"]
+    page._on_finish(ActionRun(1, datetime.now(UTC), CollectGarbage(False), StepResult("", "", Status.CHANGED)))
+    assert page.wait_idle()
+    assert "web/shop" not in page._results.select.options
+
+
 def test_an_index_is_shown_with_its_platforms(shop: FakeRegistry, open_page: Open) -> None:
     shop.push_index("web/shop", "multi", "1.0", "1.1")
     page = open_page()
@@ -401,7 +423,7 @@ def test_a_refused_action_changes_nothing(shop: FakeRegistry, open_page: Open) -
     page = open_page()
     select(page, "web/shop", "1.1")
     press(page._delete)
-    assert answer(page, "refuse").status == "skipped"
+    assert answer(page, "refuse").status == "refused"
     assert shop.requests["delete"] == 0
     assert not page._delete.disabled
 
@@ -413,7 +435,7 @@ def test_a_gate_without_an_answer_is_refused(
     monkeypatch.setattr("runbook.pages.gate.BUTTON_DEADLINE", 0.01)
     select(page, "web/shop", "1.1")
     press(page._delete)
-    assert finish(page).status == "skipped"
+    assert finish(page).status == "refused"
 
 
 def test_a_plan_shows_the_effects_without_a_question(shop: FakeRegistry, open_page: Open) -> None:

@@ -71,7 +71,7 @@ def test_a_refused_gate_qualifies_the_outcome(open_in):
     chapter = open_in("apply")
     step(Status.OK)
     events.emit(event="gate", name="restart", answer="refused", by="ops", how="terminal", hosts=["node1"])
-    assert chapter.finish().limits() == ["partial: section own cell: 1 gate refused"]
+    assert chapter.finish().limits() == ["refused: section own cell: 1 gate refused"]
 
 
 def interrupt(chapter: Chapter) -> None:
