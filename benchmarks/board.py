@@ -21,7 +21,7 @@ import click
 
 from benchmarks import report
 from benchmarks.fleet import BenchmarkError
-from benchmarks.mesos_tables import big_state
+from benchmarks.mesos_tables import address_of, big_state
 from benchmarks.report import Sheet
 from runbook._util.concurrency import poll
 from runbook.engine.modes import Mode
@@ -43,7 +43,7 @@ PER_APP = 20
 def site_of(slaves: int) -> Site:
     """Return a site with the hosts of the generated state, `node0`, `node1`, …."""
     hosts = [
-        f"- {{name: node{number}, address: 10.0.{number // 250}.{number % 250 + 1}, roles: [{roles}]}}"
+        f"- {{name: node{number}, address: {address_of(number)}, roles: [{roles}]}}"
         for number in range(slaves)
         for roles in ["zookeeper, mesos_master, mesos_slave, marathon, docker" if number < 3 else "mesos_slave, docker"]
     ]

@@ -27,6 +27,10 @@ RECORDED = Path(__file__).parent.parent / "tests" / "payloads" / "mesos-0.28.0" 
 ROUNDS = 5
 
 
+def address_of(slave: int) -> str:
+    return f"10.0.{slave // 250}.{slave % 250 + 1}"
+
+
 def big_state(slaves: int, tasks: int) -> bytes:
     """Return the state, as JSON from the master, of a cluster with `tasks` spread evenly over `slaves`."""
     state: dict[str, Any] = json.loads(RECORDED.read_bytes())
@@ -35,7 +39,13 @@ def big_state(slaves: int, tasks: int) -> bytes:
     per_slave = -(-tasks // slaves)
     used = {"cpus": 0.1 * per_slave, "mem": 32.0 * per_slave, "disk": 0.0, "ports": f"[8601-{8600 + per_slave}]"}
     state["slaves"] = [
-        slave | {"id": f"big-S{number}", "hostname": f"node{number}", "used_resources": used}
+        slave
+        | {
+            "id": f"big-S{number}",
+            "hostname": f"node{number}",
+            "pid": f"slave(1)@{address_of(number)}:5051",
+            "used_resources": used,
+        }
         for number in range(slaves)
     ]
     framework["tasks"] = [

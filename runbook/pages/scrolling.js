@@ -2,7 +2,7 @@
 
 function render({ model, el }) {
   function reveal() {
-    const panel = el.closest(".rc-panel");
+    const panel = el.parentElement;
     const page = panel?.closest(".rc-page")?.getBoundingClientRect();
     // Several cells can show the same page. Only a copy that is on the screen may move it.
     if (!page || page.bottom <= 0 || page.top >= window.innerHeight) return;

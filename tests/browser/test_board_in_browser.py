@@ -1,6 +1,7 @@
 """The board and a live panel in JupyterLab, on doubles: they show nothing old as new, and ask in view."""
 
 import json
+import re
 import socket
 import time
 from collections.abc import Iterator
@@ -12,7 +13,7 @@ from typing import Any
 import pytest
 from playwright.sync_api import Browser, Locator, Page, expect
 
-from tests.support.browser.board import DIAGNOSED, SILENT, show_board
+from tests.support.browser.board import DIAGNOSED, INCOMPLETE_APP, SILENT, show_board
 from tests.support.browser.jupyterlab import JupyterLab, run_all
 from tests.support.doubles.http_server import Loopback, Piece, Request, answer
 from tests.support.doubles.marathon import FakeMarathon
@@ -96,7 +97,7 @@ def page(cluster: Cluster, jupyterlab: JupyterLab, browser: Browser) -> Iterator
     code = f"import sys; sys.path.insert(0, {str(CHECKOUT)!r})\nimport {show_board.__module__} as board\n"
     code += f"board.{show_board.__name__}({str(cluster.site_file)!r})"
     with open_notebook(jupyterlab, browser, "board.ipynb", [code]) as page:
-        expect(page.locator(".bd-sources")).to_contain_text("✓ Marathon")
+        expect(page.locator(".bd-sources")).to_contain_text(re.compile(r"Marathon \d+ s"))
         yield page
 
 
@@ -150,11 +151,11 @@ def test_a_question_appears_in_view(page: Page, cluster: Cluster) -> None:
     expect(page.get_by_role("heading", name="cancel the deployment of /long")).to_be_in_viewport(ratio=0.9)
     expect(page.get_by_role("button", name="Refuse")).to_be_in_viewport(ratio=0.9)
     press(page, "Refuse")
-    expect(page.locator(".rc-log")).to_contain_text("skipped")
+    expect(page.locator(".rc-log")).to_contain_text("refused")
     cluster.marathon.deployments = []
 
 
-@pytest.mark.parametrize("number", ["-3", "999999"])
+@pytest.mark.parametrize("number", ["-3", "999999", "2.7"])
 def test_a_number_out_of_range_is_refused(page: Page, cluster: Cluster, number: str) -> None:
     open_app(page, cluster, f"/scaled{number}")
     page.get_by_label("Instances").fill(number)
@@ -167,11 +168,11 @@ def test_a_number_out_of_range_is_refused(page: Page, cluster: Cluster, number: 
 
 
 def test_only_the_dead_host_is_marked(page: Page, cluster: Cluster) -> None:
-    press(page, "Overview")
+    press(page, "Services")
     sources, markers = page.locator(".bd-sources"), [cluster.site_file.with_name(name) for name in (SILENT, DIAGNOSED)]
     ensemble = page.locator(".runbook-topology g", has_text="ZooKeeper").first.locator("text").last
     expect(ensemble).to_have_text("✓ node1, node2, node3")
-    expect(sources).to_contain_text("✓ Registry")
+    expect(sources).to_contain_text(re.compile(r"Registry \d+ (s|min)"))
     markers[0].touch()
     expect(ensemble).to_have_text("– node1")
     markers[1].touch()
@@ -184,8 +185,26 @@ def test_only_the_dead_host_is_marked(page: Page, cluster: Cluster) -> None:
     cluster.has_registry = True
     for marker in markers:
         marker.unlink()
-    expect(sources).to_contain_text("✓ Registry")
+    expect(sources).to_contain_text(re.compile(r"Registry \d+ (s|min)"))
     expect(ensemble).to_have_text("✓ node1, node2, node3")
+
+
+def test_a_cause_leads_to_its_app_below_a_long_list(page: Page, cluster: Cluster) -> None:
+    names = ["/troubled", *(f"/web{number}" for number in range(12))]
+    for name in names:
+        cluster.marathon.put({"id": name, "cmd": "sleep 25"})
+    marker = cluster.site_file.with_name(INCOMPLETE_APP)
+    marker.touch()
+    press(page, "Overview")
+    expect(row(page, "Apps", "/").first).to_contain_text(re.compile("/troubled.*✗"))
+    expect(row(page, "Hosts", "node2")).to_contain_text("✓ healthy")
+    press(page, "/troubled")
+    expect(page.get_by_role("heading", name="/troubled", level=2)).to_be_in_viewport(ratio=0.9)
+    expect(row(page, "Tasks", "troubled.0")).to_be_in_viewport(ratio=0.9)
+    marker.unlink()
+    for name in names:
+        del cluster.marathon.apps[name]
+    press(page, "Close app")
 
 
 def test_the_frame_of_a_panel_follows_it(cluster: Cluster, jupyterlab: JupyterLab, browser: Browser) -> None:

@@ -1,6 +1,7 @@
 """The board in a real browser, on the cluster of the lab."""
 
 import itertools
+import re
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -75,7 +76,7 @@ def page(board: Console, browser: Browser) -> Iterator[Page]:
     own = (board.address, "data:", "blob:")
     page.on("request", lambda request: None if request.url.startswith(own) else problems.append(request.url))
     page.goto(board.url, timeout=300_000)
-    expect(page.locator(".bd-sources")).to_contain_text("✓ Marathon")
+    expect(page.locator(".bd-sources")).to_contain_text(re.compile(r"Marathon \d+ s"))
     yield page
     assert page.evaluate("document.documentElement.scrollWidth") <= WIDTH
     page.close()
@@ -123,7 +124,7 @@ def test_a_stopped_slave_turns_and_returns(page: Page, lab: Lab) -> None:
     assert lab.exec(node, "systemctl stop mesos-slave").status == 0
     try:
         expect(state).to_have_text("✗ inactive")
-        press(page, "Overview")
+        press(page, "Services")
         expect(page.locator(".runbook-topology .alarm", has_text=node.name)).to_be_visible()
     finally:
         assert lab.exec(node, "systemctl start mesos-slave").status == 0
@@ -132,7 +133,7 @@ def test_a_stopped_slave_turns_and_returns(page: Page, lab: Lab) -> None:
 
 
 def test_the_contrast_is_sufficient_in_light_and_dark(page: Page) -> None:
-    for scheme, tab in itertools.product(("light", "dark"), ("Overview", "Apps", "Slaves")):
+    for scheme, tab in itertools.product(("light", "dark"), ("Overview", "Apps", "Slaves", "Services")):
         page.emulate_media(color_scheme=scheme)  # type: ignore[arg-type]
         press(page, tab)
         if tab == "Slaves":

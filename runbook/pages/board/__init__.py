@@ -5,8 +5,8 @@ It runs in a notebook (operations/cluster_board.ipynb), or as a web page served 
 - `chapter`: the session as a chapter with its record (`runbook.pages`); `actions`: its steps.
 - `sources`: a thread for each system; `readers`: what they read; `connections`: with which clients; `state`: the
   result.
-- `page`: the widgets, with `app_page`, `charts_view` and `table`; `rows`, `markup`, `health` and `charts`: what they
-  show.
+- `page`: the widgets, with `causes`, `app_page`, `charts_view` and `table`; `overview`, `rows`, `markup`, `health` and
+  `charts`: what they show.
 - `labels`: all texts, in English and Chinese; `served`: `runbook board`; `embedded`: one panel in a chapter.
 
 The page is made for 1,000 slaves with 20,000 tasks: the state of Mesos is decoded to the needed fields only, and only

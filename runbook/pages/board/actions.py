@@ -4,7 +4,7 @@ An action ends as soon as Marathon has accepted the change. Its deployment is th
 rolled back. If the action waited for the deployment to end, it would block the rollback.
 """
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -12,12 +12,10 @@ from runbook._util.concurrency import poll
 from runbook._util.wording import plural
 from runbook.engine.change import Change
 from runbook.engine.checks import Precondition
-from runbook.errors import AppLocked, StepFailed
+from runbook.errors import StepFailed
 from runbook.events import Note, emit_note
 from runbook.services.marathon.apps.data import AppTransition, guarded
 from runbook.services.marathon.apps.deployments import CHANGE, locate_app
-from runbook.services.marathon.apps.diagnose import explain_lock
-from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.apps.half_restored import require_whole_data
 from runbook.services.marathon.apps.recovery import KILL
 from runbook.services.marathon.apps.rollback import endangers_serving_tasks, rollback_transitions
@@ -61,14 +59,12 @@ class _BoardStep[State](ApiStep[Marathon, State]):
         if deployment:
             emit_note(Note.detail(f"{self.label}: deployment {deployment} started"))
 
-    def _start_deployment(self, client: Marathon, request: Callable[[], AppChange]) -> AppChange:
-        """Send a request that starts a deployment. Raises AppLocked, with the cause, if another one locks the app."""
-        try:
-            applied = request()
-        except AppLocked as locked:
-            raise explain_lock(client, locked, lambda: slaves_of(self.site)) from locked
-        self._note_deployment(applied.deployment)
-        return applied
+    def _require_unlocked(self, app: App | None) -> None:
+        """Raise ChangeDeclined if a deployment locks the app, so that Marathon would refuse another one."""
+        if app and app.get("deployments"):
+            raise ChangeDeclined(
+                f"{app['id']} is locked by a running deployment", "wait until it ends, or roll it back on the tab Apps"
+            )
 
 
 @dataclass(frozen=True)
@@ -108,8 +104,13 @@ class Scale(_BoardStep[App | None]):
             return ()
         return self._require_startable(client, self.app)
 
+    def require_accepted(self, client: Marathon, state: App | None) -> None:
+        self._require_unlocked(state)
+
     def apply(self, client: Marathon, change: Change) -> AppChange:
-        return self._start_deployment(client, lambda: client.scale(self.app, self.instances))
+        applied = client.scale(self.app, self.instances)
+        self._note_deployment(applied.deployment)
+        return applied
 
 
 @dataclass(frozen=True)
@@ -141,8 +142,13 @@ class Restart(_BoardStep[App | None]):
     def preconditions(self, client: Marathon, change: Change) -> Sequence[Precondition]:
         return self._require_startable(client, self.app)
 
+    def require_accepted(self, client: Marathon, state: App | None) -> None:
+        self._require_unlocked(state)
+
     def apply(self, client: Marathon, change: Change) -> AppChange:
-        return self._start_deployment(client, lambda: client.restart(self.app))
+        applied = client.restart(self.app)
+        self._note_deployment(applied.deployment)
+        return applied
 
     def verify(self, client: Marathon, change: Change | None, applied: AppChange | None) -> None:
         """Do nothing: the deployment that Marathon accepted replaces the tasks."""

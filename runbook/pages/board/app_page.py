@@ -1,5 +1,6 @@
 """The part of the board about one app: its tasks and their output, where its next instance fits, its definition."""
 
+import re
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
@@ -21,11 +22,12 @@ from runbook.pages.board.state import MesosState
 from runbook.pages.board.table import DataTable, Row
 from runbook.pages.markup import badge, definitions, mono, quiet
 from runbook.pages.markup import error as error_message
+from runbook.pages.scrolling import ScrollAnchor
 from runbook.pages.widgets import button, row, set_visible
 from runbook.secrets import MASK, mask_data
 from runbook.services.marathon.apps.capacity import AppPlacement, ClusterCapacity
 from runbook.services.marathon.client import Marathon
-from runbook.services.marathon.definitions import list_set_fields
+from runbook.services.marathon.definitions import app_of_task, list_set_fields
 from runbook.services.marathon.task_history import KnownTask, merge_tasks
 from runbook.services.mesos.model import ClusterState
 from runbook.site import Site
@@ -37,8 +39,7 @@ MOST_ENDED = 10
 """The number of ended tasks that are listed."""
 
 ReadOutput = Callable[[KnownTask, str, bool], str]
-"""Takes a task, a stream, and whether the user has asked for a log whose secrets are not known."""
-"""Returns the end of a task's `stdout` or `stderr`, masked."""
+"""Returns the end of a task's `stdout` or `stderr`, masked. The flag asks for a log whose secrets are not known."""
 
 
 class OutputView(anywidget.AnyWidget):
@@ -80,7 +81,8 @@ class AppPage:
     def _create_widgets(self, labels: Labels) -> None:
         """Create the widgets as attributes, and arrange them in `widget`."""
         self._heading, self._definition, self._error = ipywidgets.HTML(), ipywidgets.HTML(), ipywidgets.HTML()
-        self._number = ipywidgets.IntText(description=labels("number"))  # one with bounds would turn -3 into 0
+        # A field for numbers would turn 2.7 into 2, and an empty text into the last number.
+        self._number = ipywidgets.Text(description=labels("number"), continuous_update=False)
         self._number_error, self._task_note = ipywidgets.HTML(), ipywidgets.HTML()
         self._number.add_class("bd-instances")
         self._buttons = (
@@ -91,7 +93,7 @@ class AppPage:
         self._kill = button(labels("kill"), self._on_kill, labels("kill"))
         self._stream = ipywidgets.ToggleButtons(options=["stdout", "stderr"]).add_class("bd-tabs")
         self._stream.observe(lambda _: self._follow_output(), "value")
-        self._following = button(labels("stop"), self._on_follow, labels("follow"))
+        self._following = button(labels("pause"), self._on_follow, labels("follow"))
         self._anyway = button(labels("anyway"), self._on_anyway, labels("anyway"))
         set_visible(False, self._anyway)
         self._output = OutputView(label=labels("log"))
@@ -100,7 +102,7 @@ class AppPage:
             rows.instance_columns(labels),
             labels,
             self._lock,
-            lambda _: self._follow_output(),
+            self._on_task,
             searchable=False,
         )
         self.fit = DataTable(labels("fit"), rows.fit_columns(labels), labels, self._lock, sort=0)
@@ -121,7 +123,8 @@ class AppPage:
                 ipywidgets.HBox([fit, definition]).add_class("bd-halves"),
             ]
         ).add_class("bd-part")
-        self.widget = ipywidgets.VBox([self._heading, self._parts]).add_class("bd-part")
+        self._anchor = ScrollAnchor()
+        self.widget = ipywidgets.VBox([self._heading, self._parts, self._anchor]).add_class("bd-part")
 
     def open(self, name: str) -> None:
         """Show an app in place of the current one, and start a thread that reads it every 4 seconds."""
@@ -140,6 +143,7 @@ class AppPage:
             self._app_source = Source(f"app {name}", read, 4.0, self._on_app, marathon.close, marathon.close)
             set_visible(True, self._parts)
             set_visible(False, self._log)
+            self._anchor.reveal()
             self._app_source.start()
 
     def close(self) -> None:
@@ -195,14 +199,20 @@ class AppPage:
             is_dying = bool(readers.list_dying([app], self._mesos()))
             state = "unknown" if reading.error else rows.app_state(app, dying=is_dying)
             markup.put(self._heading, _render_title(app["id"], badge(state)))
+            is_first_reading = self._instances is None
             if app["instances"] != self._instances:  # otherwise the field keeps what the user has typed
-                self._number.value = self._instances = app["instances"]
+                self._instances = app["instances"]
+                self._number.value = str(self._instances)
                 self._number.disabled = False
             self._listed = self._list_tasks(app)
             self._show_task_end()
             self.tasks.fill(rows.instance_rows(app["tasks"], self._listed, self._names))
             self.fit.fill(fit)
             markup.put(self._definition, _render_definition(app))
+            if reading.error:
+                self.tasks.forget_states()
+            if is_first_reading:  # the page has grown
+                self._anchor.reveal()
 
     # the output of a task
 
@@ -211,8 +221,7 @@ class AppPage:
         mesos, names = self._mesos(), self._names
         state = mesos.cluster if mesos else ClusterState("", [], [])
         hosts = {**names, **{slave.id: names.get(slave.address, slave.hostname) for slave in state.slaves}}
-        prefix = app["id"].strip("/").replace("/", "_") + "."
-        tasks = merge_tasks((task for task in state.all_tasks if task.id.startswith(prefix)), [app], hosts)
+        tasks = merge_tasks((task for task in state.all_tasks if app_of_task(task.id) == app["id"]), [app], hosts)
         most = sum(task.ended is None for task in tasks) + MOST_ENDED
         selected = [task for task in (*tasks, *self._listed.values()) if task.id == self.tasks.selected]
         return {task.id: task for task in reversed([*tasks[:most], *selected])}
@@ -223,6 +232,15 @@ class AppPage:
         has_ended = task is not None and data is not None and all(item["id"] != task for item in data[0]["tasks"])
         markup.put(self._task_note, quiet(self._labels("task_ended", task)) if has_ended else "")
         set_visible(not has_ended, self._kill)
+
+    def _on_task(self, name: str) -> None:
+        """Show the output of a task: `stderr` if it has failed."""
+        task = self._listed.get(name)
+        stream = "stderr" if task and task.failed else "stdout"
+        if self._stream.value == stream:
+            self._follow_output()
+        else:
+            self._stream.value = stream  # its observer follows the output
 
     def _follow_output(self) -> None:
         """Stop the thread that reads a task's output, and start one for the selected task, if any."""
@@ -235,7 +253,7 @@ class AppPage:
                 read = partial(self._read_tail, self._listed[task], self._stream.value)
                 self._output.text = self._labels("reading")
                 self._output_source = Source(f"output {task}", read, 2.0, self._on_output)
-                self._following.description = self._labels("stop")
+                self._following.description = self._labels("pause")
                 self._output_source.start()
         if before is not None:
             before.close()
@@ -270,14 +288,14 @@ class AppPage:
 
     def _on_scale(self) -> None:
         """Start the action that scales the app, or show why the number is invalid."""
-        instances, error = self._number.value, None
-        if not 0 <= instances <= MOST_INSTANCES:
+        text, error = self._number.value.strip(), None
+        if not re.fullmatch(r"[0-9]{1,9}", text) or int(text) > MOST_INSTANCES:
             hint = self._labels("number_range", f"{MOST_INSTANCES:,}")
-            error = RunbookError(self._labels("bad_number", instances), hint)
+            error = RunbookError(self._labels("bad_number", text or self._labels("empty_field")), hint)
         with self._lock:
             markup.put(self._number_error, error_message(error))
         if self.name is not None and self._instances is not None and error is None:
-            self._start(Scale(self._site, self.name, instances))
+            self._start(Scale(self._site, self.name, int(text)))
 
     def _on_restart(self) -> None:
         if self.name is not None:

@@ -15,6 +15,7 @@ from runbook.pages.board.state import MesosState
 from runbook.pages.board.table import Column, DataTable, Row
 from runbook.pages.markup import quiet, style
 from runbook.run.live.panels import PanelName
+from runbook.services.mesos.host_names import slave_endpoints
 from runbook.site import Site
 from runbook.views.tables import Table
 
@@ -90,7 +91,7 @@ def _create_content(site: Site, name: PanelName, labels: Labels) -> tuple[ipywid
         return html, lambda data: markup.put(html, draw(data, labels))
 
     def slave_rows(data: MesosState) -> Sequence[Row]:
-        return rows.slave_rows(data, {**site.names, **data.names})
+        return rows.slave_rows(data, {**site.names, **data.names}, slave_endpoints(site))
 
     tables: Mapping[str, tuple[Callable[[Labels], Sequence[Column]], Callable[[Any], Sequence[Row]]]] = {
         "slaves": (rows.slave_columns, slave_rows),

@@ -10,7 +10,6 @@ from markupsafe import Markup
 
 from runbook._util.html_text import html
 from runbook._util.wording import duration
-from runbook.cluster.causes.diagnosis import Diagnosis
 from runbook.overview.daemon_states import failure_state, instance_state, master_state
 from runbook.pages.board.labels import Labels
 from runbook.pages.board.sources import Reading
@@ -18,11 +17,9 @@ from runbook.pages.board.state import MarathonState, MastersState, WaitingApp
 from runbook.pages.markup import badge, error, quiet, table
 from runbook.services.mesos.election import MasterView
 from runbook.services.zookeeper.ensemble import EnsembleMember
-from runbook.views.marks import MARKS, UNFINISHED, mark_of
+from runbook.views.marks import MARKS
 
 _DOLLAR = re.compile(r"[$](?![^<>]*>)")  # outside of tags
-_CAUSES = 5
-"""The most causes that the page lists."""
 
 
 def put(widget: ipywidgets.HTML, content: str) -> None:
@@ -36,31 +33,31 @@ def put(widget: ipywidgets.HTML, content: str) -> None:
 
 
 def sources(readings: Iterable[tuple[str, Reading[Any]]], now: float | None, labels: Labels) -> Markup:
-    """Return a line with each source: whether it answers, and how old its data is.
+    """Return a line with the age of each source's data. It has no ticks: a service that answers may be unhealthy.
 
     `now` is in seconds since 1970. It is None once the sources are closed, because no age would stay true.
     """
     parts = [_render_source(name, reading, now, labels) for name, reading in readings]
-    return html(t'<div class="bd-sources" role="status">{parts}</div>')
+    return html(t'<div class="bd-sources" role="status"><span>{labels("ages")}</span> {parts}</div>')
 
 
 def _render_source(name: str, reading: Reading[Any], now: float | None, labels: Labels) -> Markup:
-    """Return HTML for one source: its status mark, its name, and the age of its data or, at the end, its time."""
+    """Return HTML for one source: its name, marked if it fails, and the age of its data or, at the end, its time."""
     age = None if now is None else reading.age(now)
+    title = name
     if now is None:
-        mark, note = MARKS["unknown"], labels("no_data")
+        note = labels("no_data")
         if reading.read_at is not None:
             note = labels("read_until", f"{datetime.fromtimestamp(reading.read_at, UTC):%H:%M:%S}")
     elif reading.error is not None:
-        mark = MARKS["failed"]
+        title = badge("", name, MARKS["failed"])
         note = labels("no_data") if age is None else labels("last_data", _format_age(age))
     elif age is None:
-        mark, note = UNFINISHED, labels("reading")
+        note = labels("reading")
     else:
-        mark, note = MARKS["ok"], _format_age(age)
+        note = _format_age(age)
     tooltip = reading.error.message if reading.error else name
-    status = badge("", name, mark)
-    return html(t'<span class="bd-source" title="{tooltip}">{status} <span class="rc-quiet">{note}</span></span>')
+    return html(t'<span class="bd-source" title="{tooltip}">{title} {note}</span>')
 
 
 def _format_age(seconds: float) -> str:
@@ -77,18 +74,6 @@ def _format_minutes(seconds: float) -> str:
 def problems(readings: Iterable[Reading[Any]]) -> Markup:
     messages = {reading.error.message: reading.error for reading in readings if reading.error}
     return Markup("").join(map(error, messages.values()))
-
-
-def causes(diagnosis: Diagnosis, labels: Labels) -> Markup:
-    """Return HTML with the first root causes, as `runbook status` finds them; empty if the cluster is healthy."""
-    roots = diagnosis.findings("").items[: min(len(diagnosis.roots), _CAUSES)]
-    if not roots:
-        return Markup("")
-    rows = [
-        (root.subject, badge("", root.cause, mark_of(root.severity)), root.evidence, root.way_out) for root in roots
-    ]
-    head = [labels(name) for name in ("where", "cause", "evidence", "hint")]
-    return html(t'<div class="bd-causes">{heading(labels("causes"))}{table(head, rows)}</div>')
 
 
 def heading(text: str) -> Markup:

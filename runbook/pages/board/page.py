@@ -15,9 +15,10 @@ from typing import Any
 import ipywidgets
 
 from runbook.engine.modes import Mode
-from runbook.pages.board import charts, markup, rows
+from runbook.pages.board import charts, markup, overview, rows
 from runbook.pages.board.actions import RollBack
 from runbook.pages.board.app_page import AppPage, ReadOutput
+from runbook.pages.board.causes import CausesView
 from runbook.pages.board.charts_view import ChartsView
 from runbook.pages.board.connections import Sources, sources_of
 from runbook.pages.board.health import ClusterReadings, node_states
@@ -29,6 +30,7 @@ from runbook.pages.markup import heading, quiet, style
 from runbook.pages.panel import SessionPanel
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.pages.widgets import button, row, set_visible
+from runbook.services.mesos.host_names import slave_endpoints
 from runbook.site import Site
 from runbook.steps.api import ApiStep
 from runbook.views.topology import topology
@@ -37,9 +39,9 @@ PAUSE = 0.2
 """Minimum number of seconds between two updates of the page."""
 TICK = 5.0
 """Seconds after which the ages of the data are updated if nothing else changes."""
-TABS = ("overview", "apps", "slaves", "tasks", "containers", "registry", "events")
+TABS = ("overview", "apps", "slaves", "tasks", "containers", "registry", "services", "events")
 _OF_NODES = {item.name for item in fields(ClusterReadings)}
-"""The sources from which the topology is drawn."""
+"""The sources that decide the states of hosts and apps."""
 
 
 class BoardPage:
@@ -62,6 +64,7 @@ class BoardPage:
     ) -> None:
         self._session, self._site, self._labels = session, site, labels
         self._read_output = read_output
+        self._slave_endpoints = slave_endpoints(site)
         self._lock = threading.RLock()
         self._panel = SessionPanel(session, self._lock, end, labels.texts)
         self._changed: set[str] = set()
@@ -86,7 +89,10 @@ class BoardPage:
         """Create the HTML widgets, tables, app view and charts as attributes."""
         labels = self._labels
         names = ("ages", "errors", "topology", "members", "masters", "marathons", "deployments", "queue", "silent")
-        self._html = {name: ipywidgets.HTML() for name in (*names, "causes")}
+        self._html = {name: ipywidgets.HTML() for name in names}
+        self.causes = CausesView(labels, self._open_app)
+        self.host_states = self._create_table("hosts", overview.host_columns, searchable=False)
+        self.app_states = self._create_table("apps", overview.app_columns, self._open_app, searchable=False)
         self.app = AppPage(
             self._site,
             labels,
@@ -120,16 +126,19 @@ class BoardPage:
     def _arrange_widgets(self) -> ipywidgets.VBox:
         """Create the tabs and their contents as attributes, and return the whole page as one widget."""
         labels, html = self._labels, self._html
-        halves = ipywidgets.HBox([_stack_widgets(html["members"], html["marathons"]), _stack_widgets(html["masters"])])
+        hosts = ipywidgets.VBox([markup.title(labels("hosts")), self.host_states])
+        apps = ipywidgets.VBox([markup.title(labels("apps")), self.app_states])
+        services = _split_in_halves(_stack_widgets(html["members"], html["marathons"]), _stack_widgets(html["masters"]))
         self._deployed = ipywidgets.VBox([self.deployments, row(self._roll_back)])
         deployments = (markup.title(labels("deployments")), html["deployments"], self._deployed, html["queue"])
         self._parts = {
-            "overview": _stack_widgets(html["topology"], halves.add_class("bd-halves")),
+            "overview": _split_in_halves(hosts, apps),
             "apps": _stack_widgets(self.apps, self.app.widget, *deployments, self._charts.apps),
             "slaves": _stack_widgets(self.slaves, self._charts.slaves),
             "tasks": _stack_widgets(self.tasks),
             "containers": _stack_widgets(html["silent"], self.containers),
             "registry": _stack_widgets(self.repositories),
+            "services": _stack_widgets(services, html["topology"]),
             "events": _stack_widgets(self.events),
         }
         self._tabs = ipywidgets.ToggleButtons(options=[(labels(name), name) for name in TABS]).add_class("bd-tabs")
@@ -141,9 +150,9 @@ class BoardPage:
                 self._panel.connection,
                 row(self._heading, self._panel.end_button).add_class("rc-top"),
                 self._panel.ended,
-                html["ages"],
+                self.causes,
                 html["errors"],
-                html["causes"],
+                html["ages"],
                 self._panel.widget,
                 self._tabs,
                 *self._parts.values(),
@@ -154,6 +163,11 @@ class BoardPage:
     def show(self, tab: str) -> None:
         """Show one part of the page: one of TABS."""
         self._tabs.value = tab
+
+    def _open_app(self, name: str) -> None:
+        self.show("apps")
+        self.apps.select(name)
+        self.app.open(name)
 
     def _on_tab(self) -> None:
         """Show the selected tab, hide the others, and have its charts drawn."""
@@ -213,20 +227,45 @@ class BoardPage:
         last = ((self._labels(name), source.reading) for name, source in self._sources.items())
         self._show_html("ages", markup.sources(last, None, self._labels))
         self._show_html("topology", topology(self._site))
+        self.host_states.forget_states()
+        self.app_states.forget_states()
+        for name in self._sources:
+            self._forget_states(name)
 
     def _paint_sources(self, names: set[str]) -> None:
-        """Show the named sources' data and the topology that follows from it, and every source's age and error."""
+        """Show the named sources' data and the states that follow from it, and every source's age and error."""
         readings: Mapping[str, Reading[Any]] = {name: source.reading for name, source in self._sources.items()}
         for name in names:
             if (data := readings[name].data) is not None:
                 self._paint_source(name, data)
+            if readings[name].error:
+                self._forget_states(name)
         ages = ((self._labels(name), reading) for name, reading in readings.items())
         with self._lock:
             self._show_html("ages", markup.sources(ages, time.time(), self._labels))
             self._show_html("errors", markup.problems(readings.values()))
             if names & _OF_NODES:
-                node_readings = ClusterReadings(**{name: readings[name] for name in _OF_NODES & readings.keys()})
-                self._show_html("topology", topology(self._site, node_states(self._site, node_readings)))
+                self._paint_states(ClusterReadings(**{name: readings[name] for name in _OF_NODES & readings.keys()}))
+
+    def _paint_states(self, readings: ClusterReadings) -> None:
+        states = node_states(self._site, readings)
+        self.host_states.fill(overview.judge_hosts(self._site, states, readings))
+        self.app_states.fill(overview.judge_apps(readings, self._labels))
+        self._show_html("topology", topology(self._site, states))
+
+    def _forget_states(self, name: str) -> None:
+        """Remove the states that a source has reported, because it fails or is closed."""
+        match name:
+            case "zookeeper":
+                self._show_html("members", "")
+            case "masters":
+                self._show_html("masters", "")
+            case "mesos":
+                self.slaves.forget_states()
+                self.tasks.forget_states()
+            case "marathon":
+                self.apps.forget_states()
+                self._show_html("marathons", "")
 
     def _paint_source(self, name: str, data: Any) -> None:
         """Show the data of one source in its widgets."""
@@ -236,13 +275,15 @@ class BoardPage:
             case "masters":
                 self._show_html("masters", markup.masters(data, self._labels))
             case "mesos":
-                self.slaves.fill(rows.slave_rows(data, {**self._site.names, **data.names}))
-                self.tasks.fill(rows.task_rows(data, {**self._site.names, **data.names}))
+                names = {**self._site.names, **data.names}
+                self.slaves.fill(rows.slave_rows(data, names, self._slave_endpoints))
+                self.tasks.fill(rows.task_rows(data, names))
                 self._charts.update(data, self._samples)
             case "marathon":
                 self._paint_marathon(data)
             case "causes":
-                self._show_html("causes", markup.causes(data, self._labels))
+                with self._lock:
+                    self.causes.fill(data)
             case "events":
                 self.events.fill(rows.event_rows(data))
             case "containers":
@@ -299,6 +340,10 @@ class BoardPage:
             running = {item["id"] for item in getattr(self._get_source_data("marathon"), "deployments", ())}
             self._roll_back.disabled = not free or self.deployments.selected not in running
             self.app.enable(free)
+
+
+def _split_in_halves(left: ipywidgets.Widget, right: ipywidgets.Widget) -> ipywidgets.HBox:
+    return ipywidgets.HBox([left, right]).add_class("bd-halves")
 
 
 def _stack_widgets(*widgets: ipywidgets.Widget) -> ipywidgets.VBox:

@@ -20,7 +20,7 @@ from runbook.services.marathon.definitions import app_of_task
 from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask, seconds
 from runbook.services.marathon.tables import task_place
 from runbook.services.marathon.task_history import KnownTask
-from runbook.services.mesos.host_names import host_name
+from runbook.services.mesos.host_names import host_name, slaves_by_host
 from runbook.services.mesos.model import SlaveRecord
 from runbook.site.ports import PortRanges
 
@@ -40,7 +40,7 @@ def _format_count(number: float) -> str:
 def slave_columns(labels: Labels) -> Sequence[Column]:
     return (
         Column(labels("host"), 14),
-        Column(labels("state"), 11, "state"),
+        Column(labels("state"), 13, "state"),
         Column(labels("cpus"), 13, "share"),
         Column(labels("mem"), 19, "share"),
         Column(labels("disk"), 19, "share"),
@@ -50,10 +50,17 @@ def slave_columns(labels: Labels) -> Sequence[Column]:
     )
 
 
-def slave_rows(mesos: MesosState, names: Mapping[str, str]) -> Sequence[Row]:
-    """Return a row for each slave. `names` maps addresses to the names of hosts."""
+def slave_rows(
+    mesos: MesosState, names: Mapping[str, str], endpoints: Mapping[str, str] = frozendict()
+) -> Sequence[Row]:
+    """Return a row for each slave, and for each host in `endpoints` whose slave the master does not list.
+
+    `names` maps addresses to the names of hosts.
+    """
     tasks = Counter(task.slave_id for task in mesos.cluster.tasks)
-    return [_build_slave_row(mesos, slave, names, tasks[slave.id]) for slave in mesos.cluster.slaves]
+    listed = [_build_slave_row(mesos, slave, names, tasks[slave.id]) for slave in mesos.cluster.slaves]
+    missing = (host for host, slave in slaves_by_host(mesos.cluster, endpoints, names).items() if slave is None)
+    return [*listed, *((host, host, "not registered", *[None] * 6) for host in missing)]
 
 
 def _build_slave_row(mesos: MesosState, slave: SlaveRecord, names: Mapping[str, str], tasks: int) -> Row:
@@ -129,7 +136,7 @@ def _format_ports(ports: PortRanges) -> str:
 
 def app_columns(labels: Labels) -> Sequence[Column]:
     return (
-        Column(labels("app"), 22),
+        Column(labels("app"), 22, "link"),
         Column(labels("state"), 12, "state"),
         Column(labels("instances"), 10, "number", _format_count),
         Column(labels("running"), 10, "number", _format_count),

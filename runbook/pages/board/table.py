@@ -9,6 +9,7 @@ from typing import Any, Literal, NamedTuple
 import anywidget
 import traitlets
 
+from runbook.overview.daemon_states import UNKNOWN
 from runbook.pages.board.labels import Labels
 from runbook.views.marks import mark_of
 
@@ -31,11 +32,12 @@ class Column:
     """A column: its title, its relative width, the kind of its values, and their format.
 
     In a `state` column, each state is shown with its symbol. In a `share` column, the values are of type `Share`.
+    A `link` column has the name of what a click on the row opens.
     """
 
     title: str
     width: int = 10
-    kind: Literal["text", "number", "state", "share", "mono"] = "text"
+    kind: Literal["text", "number", "state", "share", "mono", "link"] = "text"
     show: Callable[[Any], str] = str
 
 
@@ -88,6 +90,11 @@ class DataTable(anywidget.AnyWidget):
         with self._lock:
             self._all, self._texts = rows, None
             self._filter_and_sort()
+
+    def forget_states(self) -> None:
+        """Show each state as unknown until the next `fill`, because the rows are no longer current."""
+        places = {place for place, column in enumerate(self._columns, 1) if column.kind == "state"}
+        self.fill([tuple(UNKNOWN if place in places else cell for place, cell in enumerate(row)) for row in self._all])
 
     def select(self, key: str | None) -> None:
         """Select a row without calling `selected`."""

@@ -55,12 +55,14 @@ _NO_LEADER = "could not determine the current leader"  # LeaderProxyFilter.scala
 _REFUSED = "connection to leader refused"  # status 502; 503 in late releases of 1.3 and 1.4
 _WHILE_PROXYING = "while proxying"  # status 500, up to 1.3.12, 1.4.7 and 1.5.0
 _NOT_RECEIVED = (_NO_LEADER, _REFUSED, "too many concurrent requests")  # the last: LimitConcurrentRequestsFilter.scala
+_FORCE_ADVICE = re.compile(r"\. Override with the option .*<DEPLOYMENT_ID>'\.")  # status 409, with that placeholder
 _TOO_MANY_DEPLOYMENTS = re.compile(r"Max number \(\d+\) of running deployments")  # Exception.scala: status 403
 
 
 def _raise_for(reason: str, answer: Answer) -> NoReturn:
     """Raise the exception that matches an error answer, with `reason` in its message."""
     content, text = _parse_json_object(answer), answer.text.lower()
+    reason = _FORCE_ADVICE.sub("", reason)
     match answer.status:
         case 400:
             raise RequestMalformed(reason, "correct the definition", answer=answer)

@@ -18,6 +18,7 @@ from runbook.pages.board.sources import Source
 from runbook.pages.gate import PageApproval
 from runbook.pages.session import ActionRun, ActionSession
 from runbook.services.marathon.client import Marathon
+from runbook.services.marathon.rules.apps import INCOMPLETE
 from runbook.services.marathon.task_history import KnownTask
 from runbook.services.platform.rules.access import UNREACHABLE
 from runbook.services.zookeeper.client import ServerStats
@@ -25,8 +26,11 @@ from runbook.services.zookeeper.ensemble import EnsembleMember
 from runbook.site import Site
 from runbook.steps import api
 
-SILENT, DIAGNOSED = "silent", "diagnosed"
-"""Files beside the parameters. With the first, ZooKeeper on node1 times out. With the second, the cause is known."""
+SILENT, DIAGNOSED, INCOMPLETE_APP = "silent", "diagnosed", "incomplete"
+"""Files beside the parameters. With the first, ZooKeeper on node1 times out. With the second, the cause is known.
+
+With the third, a cause names the app `/troubled`.
+"""
 
 
 def show_board(site_file: str) -> ipywidgets.Widget:
@@ -39,8 +43,11 @@ def show_board(site_file: str) -> ipywidgets.Widget:
         publish([replace(_serving("node1", "follower"), error=error), *others])
 
     def diagnose(publish: Callable[[Any], None]) -> None:
-        is_known = (directory / DIAGNOSED).exists()
-        publish(Diagnosis({UNREACHABLE.finding("node1", "timed out", address="127.0.0.1"): ()} if is_known else {}))
+        causes = {
+            DIAGNOSED: UNREACHABLE.finding("node1", "timed out", address="127.0.0.1"),
+            INCOMPLETE_APP: INCOMPLETE.finding("/troubled", "0 of 1 instances run"),
+        }
+        publish(Diagnosis({finding: () for name, finding in causes.items() if (directory / name).exists()}))
 
     def connect(site: Site, changed: Callable[[Source[Any]], None]) -> Sources:
         return {
@@ -57,7 +64,7 @@ def show_board(site_file: str) -> ipywidgets.Widget:
                 assert isinstance(refused.result, ApplyResult)  # noqa: PT017
                 return refused.result.results[0]
 
-    def read_output(task: KnownTask, stream: str) -> str:
+    def read_output(task: KnownTask, stream: str, is_requested: bool) -> str:
         return f"{stream} of {task.id}"
 
     session = ActionSession(perform)

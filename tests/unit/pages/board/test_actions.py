@@ -54,8 +54,17 @@ def test_a_refused_action_changes_nothing(cluster: tuple[Site, FakeMarathon]) ->
 def test_a_locked_app_is_explained(cluster: tuple[Site, FakeMarathon]) -> None:
     site, fake = cluster
     fake.locked = True
-    with pytest.raises(AppLocked, match="locked by"):
+    with pytest.raises(AppLocked, match="locked by") as locked:
         perform(site, Scale(site, "/web", 1))
+    assert "DEPLOYMENT_ID" not in locked.value.message
+
+
+def test_no_one_is_asked_about_an_app_that_a_deployment_locks(cluster: tuple[Site, FakeMarathon]) -> None:
+    site, fake = cluster
+    fake.apps["/web"]["deployments"] = [{"id": "d7"}]
+    for step in (Scale(site, "/web", 0), Restart(site, "/web")):
+        with Marathon.of(site) as marathon, pytest.raises(api.ChangeDeclined, match="/web is locked"):
+            api.run(step, marathon, Mode.APPLY, Approval())
 
 
 def test_an_app_that_was_deleted_meanwhile_is_named(cluster: tuple[Site, FakeMarathon]) -> None:

@@ -27,7 +27,7 @@ def test_the_last_ended_tasks_follow_the_live_one_and_have_both_logs() -> None:
     names = [f"shop.{number:08}-1111-11e6-8888-0242ac110002" for number in range(1, MOST_ENDED + 5)]
     ended = [
         {"id": name, "slave_id": "S", "state": "TASK_FAILED", "statuses": [{"timestamp": time}]}
-        for time, name in enumerate([*names, "shopping.1"], 1)
+        for time, name in enumerate([*names, "shopping.1", names[0].replace("shop.", "shop.v2.")], 1)
     ]
     slaves = [{"id": "S", "pid": "slave(1)@127.0.0.1:5051"}]
     mesos = MesosState(ClusterState.of({"slaves": slaves, "frameworks": [{"id": "F", "completed_tasks": ended}]}))
@@ -51,9 +51,9 @@ def test_the_last_ended_tasks_follow_the_live_one_and_have_both_logs() -> None:
             assert [live[0], *(row[0] for row in others)] == [app["tasks"][0]["id"], *names[::-1][:MOST_ENDED]]
             assert others[0][2:] == ("node1", "failed", None, len(names), "status 1")
             page.tasks.handle({"selected": names[-1]})
-            until(lambda: page._output.text == "stdout: node1", seconds=20)
-            page._stream.value = "stderr"
             until(lambda: page._output.text == "stderr: node1", seconds=20)
+            page._stream.value = "stdout"
+            until(lambda: page._output.text == "stdout: node1", seconds=20)
             page.tasks.handle({"selected": names[-2]})
             until(lambda: page._output.text == "it cannot be masked", seconds=20)
             page._anyway.click()

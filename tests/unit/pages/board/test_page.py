@@ -69,7 +69,7 @@ def test_a_failing_source_shows_its_error_and_the_others_their_data() -> None:
     site = site_of(3)
     page = BoardPage(session, site, Mode.PLAN, Path("record"), session.close, lambda *_: "", Labels("zh"), connect)
     try:
-        until(lambda: page.slaves.view["total"] == 1 and "connection refused" in page._html["errors"].value)
+        until(lambda: page.slaves.view["total"] == 4 and "connection refused" in page._html["errors"].value)
         assert "尚无数据" in page._html["ages"].value
     finally:
         page.stop()
@@ -109,6 +109,8 @@ def board(working_directory: Path) -> Iterator[ClusterBoard]:
         board = ClusterBoard.open("site.yml", mode="apply")
         yield board
         board.close()
+        if isinstance(board._page, BoardPage):
+            assert board._page.join(60)  # a source may still write to the test's directories
 
 
 def test_a_session_scales_an_app_and_leaves_no_thread(board: ClusterBoard) -> None:
@@ -120,7 +122,7 @@ def test_a_session_scales_an_app_and_leaves_no_thread(board: ClusterBoard) -> No
     page.apps.handle({"selected": "/web"})
     until(lambda: not labelled(page.app.widget, "Instances").disabled)
     assert "secret" not in html_of(page.app.widget)
-    labelled(page.app.widget, "Instances").value = 2
+    labelled(page.app.widget, "Instances").value = "2"
     labelled(page.app.widget, "Scale…").click()
     until(lambda: page._panel.question)
     page._panel.approve.click()
@@ -151,18 +153,33 @@ def test_an_ended_session_claims_no_current_state(board: ClusterBoard) -> None:
     board.show()
     page = board._page
     assert isinstance(page, BoardPage)
-    until(lambda: "✓ Marathon" in page._html["ages"].value)
+    until(lambda: "✓ running" in str(page.app_states.view))
+    assert "✓" not in page._html["ages"].value
     board.end()
     assert page.join(60)
     assert "read until" in page._html["ages"].value
     assert "✓" not in page._html["ages"].value + page._html["topology"].value
+    assert "✓" not in str([page.host_states.view, page.app_states.view, page.apps.view])
 
 
-def test_the_restart_of_a_suspended_app_is_skipped(board: ClusterBoard) -> None:
+@pytest.mark.parametrize("text", ["2.7", "", "-3", "1e3", "100001"])
+def test_only_a_whole_number_scales_an_app(board: ClusterBoard, text: str) -> None:
+    board.show()
+    page = board._page
+    assert isinstance(page, BoardPage)
+    page.app_states.handle({"selected": "/web"})
+    until(lambda: not labelled(page.app.widget, "Instances").disabled)
+    labelled(page.app.widget, "Instances").value = text
+    labelled(page.app.widget, "Scale…").click()
+    assert "is not a valid number of instances" in html_of(page.app.widget)
+    assert not board.session.runs
+
+
+def test_the_restart_of_a_suspended_app_is_refused(board: ClusterBoard) -> None:
     with Marathon.of(board.site) as marathon:
         marathon.scale("/web", 0)
     board.session.start(Restart(board.site, "/web"))
     board.session.wait(60)
     (run,) = board.session.runs
     assert run.result is not None
-    assert (run.status, "it is suspended" in run.result.summary) == ("skipped", True)
+    assert (run.status, "it is suspended" in run.result.summary) == ("refused", True)

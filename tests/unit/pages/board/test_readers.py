@@ -54,6 +54,13 @@ def test_slaves_and_tasks_of_a_recorded_state() -> None:
     assert rows["dock"][4:7] == ("9010", "running", 1795550061.05472)
 
 
+def test_a_slave_that_the_master_has_removed_has_a_row() -> None:
+    endpoints = {"node1": "198.51.100.154:5051", "node2": "198.51.100.155:5051"}
+    rows = slave_rows(mesos_of(text(STATE).encode()), {"198.51.100.154": "node1"}, endpoints)
+    assert [row[1:3] for row in rows] == [("node1", "active"), ("node2", "not registered")]
+    assert len(rows[0]) == len(rows[1])
+
+
 def test_a_task_shows_when_its_predecessor_failed() -> None:
     content = json.loads(text(STATE))
     framework = content["frameworks"][0]
