@@ -4,6 +4,7 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from itertools import islice
 from typing import Annotated
 
 import pandas as pd
@@ -105,27 +106,41 @@ class AppOperation(Operation):
     @section("1", "State before the change")
     def show_state(self) -> Table:
         """Return the tasks of the app, with its state as the caption."""
-        app = app_if_deployed(Cluster(self.site), self._name)
-        frame = tasks_table(with_host_names(app["tasks"] if app else (), self.site)).drop(columns="app")
-        frame["started"] = to_cells(frame["started"], time_cell)
-        return Table(frame, self._describe_state(app), states=("state",), headings={"started": "started (UTC)"})
+        return self._tabulate_tasks()
 
-    @section("2", "Versions")
+    @section("2", "Versions before the change")
     def show_versions(self) -> Table:
         """Return the versions that Marathon keeps, newest first, with what each has changed. Secrets are masked."""
-        history = AppHistory.ask(self.site, self._name)
-        rows = (
-            [(version, count, "\n".join(changes)) for version, count, changes in history.describe_versions()]
-            if history
-            else []
-        )
-        frame = pd.DataFrame(rows, columns=["version", "instances", "changes"])
-        return Table(frame, f"{self._name}: {plural(len(rows), 'version')}", literal=("changes",))
+        return self._tabulate_versions("before the change")
 
     @section("3", "Deploy, revert or retire")
     def change(self) -> ApplyResult:
         """Plan, apply or verify the action. Raises GateRefused, ApplyFailed, CheckFailed, StepFailed, ServiceError."""
         return {"deploy": self._deploy, "revert": self._revert, "retire": self._retire}[self.arguments.action]()
+
+    @section("4", "State after the change")
+    def show_new_state(self) -> Table:
+        """Return the tasks of the app as they are now, with its state as the caption."""
+        return self._tabulate_tasks()
+
+    @section("5", "Versions after the change")
+    def show_new_versions(self) -> Table:
+        """Return the versions as they are now. The current one is marked, and so is that of the last failed task."""
+        return self._tabulate_versions("now")
+
+    def _tabulate_tasks(self) -> Table:
+        app = app_if_deployed(Cluster(self.site), self._name)
+        frame = tasks_table(with_host_names(app["tasks"] if app else (), self.site)).drop(columns="app")
+        frame["started"] = to_cells(frame["started"], time_cell)
+        return Table(frame, self._describe_state(app), states=("state",), headings={"started": "started (UTC)"})
+
+    def _tabulate_versions(self, when: str) -> Table:
+        rows = []
+        if history := AppHistory.ask(self.site, self._name):
+            for version, count, changes in history.describe_versions():
+                rows.append((version, history.describe_marks(version), count, "\n".join(changes)))
+        frame = pd.DataFrame(rows, columns=["version", "note", "instances", "changes"])
+        return Table(frame, f"{self._name}: {plural(len(rows), 'version')} {when}", literal=("changes",))
 
     def _deploy(self) -> ApplyResult:
         with AppListing.of(self.site) as listing:
@@ -139,16 +154,17 @@ class AppOperation(Operation):
         if (history := AppHistory.ask(self.site, self._name)) is None:
             raise StepFailed(f"Marathon has no app {self._name}", "correct the id; a retired app has no versions")
         fixed = self.arguments.version or self._chosen or self.choices.fixed.get(_VERSION)
-        self._chosen = version = fixed or history.find_previous()
+        self._chosen = version = fixed or self._choose_version(history)
         target = history.build_target(version)
         record_choice(_VERSION, version)
-        if not fixed and not history.compare(history.current, target):
-            message = f"the version {version} of {self._name} differs only in secrets, which a revert keeps"
-            raise StepFailed(message, "store the former secret and deploy the app, or name an earlier version")
         step = RevertedApp(self.site, target, version, history, describe_moved_tag(self.site, target, version))
         edits = history.list_edits(self.site, target) if history.declared else []
         result = step.run(self.mode, self.hosts().approval)
         lines = []
+        if not self.arguments.version and not history.compare(history.current, target):
+            lines.append(f"It has already returned to the version {version}; to go to another one, set `version`.")
+        if version == history.failed_version:
+            lines.append(f"⚠ A task of the version {version} has failed before.")
         if (count := history.definitions[version]["instances"]) != target["instances"]:
             lines.append(f"That version had {plural(count, 'instance')}; a revert keeps the present number.")
         if edits:
@@ -162,6 +178,14 @@ class AppOperation(Operation):
         elif self.mode is Mode.VERIFY:
             self.check(f"{self._name} runs all its instances", lambda: judge_running(self.site, [history.current]))
         return result
+
+    def _choose_version(self, history: AppHistory) -> str:
+        """Return the version of a revert that names none. Raises StepFailed if there is none to return to."""
+        previous = history.find_previous()
+        if not history.compare(history.current, history.build_target(previous)):
+            message = f"the version {previous} of {self._name} differs only in secrets, which a revert keeps"
+            raise StepFailed(message, "store the former secret and deploy the app, or name an earlier version")
+        return history.find_restored(previous) or previous
 
     def _retire(self) -> ApplyResult:
         """Delete the app, then its secret files, and conclude with the data that stays."""
@@ -190,7 +214,11 @@ class AppOperation(Operation):
     def _conclude(self, remarks: Sequence[str] = (), edits: Sequence[str] = ()) -> None:
         """Record the app's state and newest versions as they are now, followed by `remarks` and `edits`."""
         history = AppHistory.ask(self.site, self._name)
-        versions = list(history.describe_versions())[:_LISTED] if history else []
-        lines = [f"version {version}: {'; '.join(changes)}" for version, _, changes in versions]
+        lines = []
+        if history:
+            for version, _, changes in islice(history.describe_versions(), _LISTED):
+                marks = history.describe_marks(version)
+                name = f"{version} ({marks})" if marks else version
+                lines.append(f"version {name}: {'; '.join(changes)}")
         state = f"{self._describe_state(history.current if history else None)}."
         Conclusion(" ".join([state, *remarks]), lines, edits).record()

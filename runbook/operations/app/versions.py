@@ -9,6 +9,7 @@ from runbook.cluster.cluster import Cluster
 from runbook.errors import StepFailed
 from runbook.secrets import MASK, Secret, located_references
 from runbook.secrets.recognition import may_have_been_secret
+from runbook.services.marathon.apps.recovery import GONE
 from runbook.services.marathon.definitions import STATE, App, AppDifference, differences, without_fields
 from runbook.services.marathon.normal_form import docker_of
 from runbook.services.marathon.questions import answering_client, app_if_deployed, app_versions, definition_at
@@ -62,17 +63,46 @@ class AppHistory:
         """Return what differs between two definitions, masked."""
         return [self.hide_secrets(difference) for difference in differences(new, without_fields(old, STATE))]
 
+    @property
+    def failed_version(self) -> str:
+        """The version of the last task that has failed, unless with its host. Marathon remembers no earlier failure."""
+        failure = self.current.get("lastTaskFailure") or {}
+        return "" if failure.get("state") in GONE else failure.get("version", "")
+
+    def describe_marks(self, version: str) -> str:
+        """Return whether a version is the current one, and whether a task of it has failed; empty if neither."""
+        marks = []
+        if version == next(iter(self.definitions)):
+            marks.append("current")
+        if version == self.failed_version:
+            marks.append("a task failed")
+        return ", ".join(marks)
+
     def describe_versions(self) -> Iterator[tuple[str, int, list[str]]]:
-        """Yield each version with its instances, and what it has changed. Of a text, only the field is named."""
+        """Yield each version with its instances, and what it has changed, masked."""
         versions = list(self.definitions.items())
         for (version, app), (_, before) in zip(versions, [*versions[1:], ("", None)], strict=False):
             changes = ["the oldest that Marathon has"]
             if before is not None:
-                changes = [
-                    f"{item.field} changed" if _FREE_TEXT.match(item.field) else str(item)
-                    for item in self.compare(before, app)
-                ] or ["restart"]
+                changes = [_describe_change(difference) for difference in self.compare(before, app)] or ["restart"]
             yield version, app["instances"], changes
+
+    def find_restored(self, previous: str) -> str | None:
+        """Return the version to which the app has already returned from the version `previous`; None if it has not.
+
+        It has returned if its present definition is the older of the two, and no task has failed since. A second revert
+        would then bring back what the first one has removed.
+        """
+        if self.failed_version > previous:
+            return None
+        left = self.build_target(previous)
+        for version in reversed(self.definitions):
+            target = self.build_target(version)
+            if not self.compare(left, target):
+                return None
+            if not self.compare(self.current, target):
+                return version
+        return None
 
     def find_previous(self) -> str:
         """Return the newest version with another definition than the present one.
@@ -136,6 +166,13 @@ class AppHistory:
             return f"{place}: set {replace(edit, current=None).diff[1:].rstrip()}"
 
         return [describe_edit(edit) for edit in edits]
+
+
+def _describe_change(difference: AppDifference) -> str:
+    """Return a difference with its values; only its field if both are hidden."""
+    if isinstance(difference.current, Secret) and isinstance(difference.desired, Secret):
+        return f"{difference.field} changed"
+    return str(difference)
 
 
 def _reverse_difference(difference: AppDifference, declared: App, target: App) -> AppDifference:

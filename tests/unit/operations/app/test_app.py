@@ -324,3 +324,61 @@ def test_retire_refuses_an_app_that_another_needs(web: OneApp, user: Json) -> No
     with pytest.raises(StepFailed, match="needed by /user"):
         web.open("retire", {}, approve_all=True).change()
     assert "/web" in web.fake.apps
+
+
+GOOD, CRASHING = {**WEB, "cmd": "serve 1"}, {**WEB, "cmd": "sevre"}
+
+
+def test_the_state_and_the_versions_are_read_again_after_the_change(web: OneApp) -> None:
+    web.fake.versions["/web"] = {}
+    operation = web.open("deploy", {"web": WEB})
+    assert operation.show_state().caption == "Marathon has no app /web"
+    assert operation.show_versions().caption == "/web: 0 versions before the change"
+    operation.change()
+    web.has(WEB)
+    assert operation.show_new_state().caption.startswith("/web: running")
+    assert operation.show_new_versions().caption == "/web: 1 version now"
+
+
+@pytest.mark.parametrize(("state", "note"), [("TASK_FAILED", "a task failed"), ("TASK_LOST", "")])
+def test_versions_show_their_values_and_marks(web: OneApp, state: str, note: str) -> None:
+    web.has(GOOD, CRASHING, GOOD)
+    fail_task(web.fake.apps["/web"], replaced=True, version=version(2), state=state, timestamp=version(2))
+    operation = web.open("deploy", {"web": GOOD}, "plan")
+    cells = operation.show_versions().cells
+    assert list(cells["note"]) == ["current", note, ""]
+    assert list(cells["changes"])[:2] == ['cmd: "sevre" -> "serve 1"', 'cmd: "serve 1" -> "sevre"']
+    operation.change()
+    assert web.recorded("conclusion")[0]["lines"][0].startswith(f"version {version(3)} (current): cmd")
+
+
+def test_the_versions_of_a_declared_secret_command_are_hidden(web: OneApp) -> None:
+    web.has({**WEB, "cmd": "serve Winter2025"}, {**WEB, "cmd": "serve Winter2026"})
+    operation = web.open("revert", {"web": {**WEB, "cmd": {"secret": "env:NOT_SET"}}}, "plan")
+    assert operation.show_versions().cells["changes"][0] == "cmd changed"
+
+
+@pytest.mark.parametrize("older", [[], [WEB]])
+def test_a_second_revert_changes_nothing(web: OneApp, older: list[Json]) -> None:
+    web.has(*older, GOOD, CRASHING, GOOD)
+    web.open("revert", {"web": CRASHING}, approve_all=True).change()
+    assert web.fake.sent == []
+    assert f"already returned to the version {version(len(older) + 1)}" in web.recorded("conclusion")[0]["verdict"]
+
+
+@pytest.mark.parametrize(
+    ("versions", "failed", "chosen"),
+    [
+        ([GOOD, CRASHING, GOOD], 2, 1),
+        ([GOOD, CRASHING, {**GOOD, "instances": 2}], 2, 1),
+        ([GOOD, CRASHING, GOOD, CRASHING], 2, 3),  # the next apply has undone the revert
+        ([CRASHING, GOOD, CRASHING], 3, 2),
+        ([GOOD, WEB], 1, 1),
+    ],
+)
+def test_the_default_version_of_a_revert(web: OneApp, versions: list[Json], failed: int, chosen: int) -> None:
+    web.has(*versions)
+    fail_task(web.fake.apps["/web"], replaced=True, version=version(failed), timestamp=version(failed))
+    web.open("revert", {}, "plan").change()
+    assert [entry["value"] for entry in web.recorded("chosen")] == [version(chosen)]
+    assert ("has failed before" in web.recorded("conclusion")[0]["verdict"]) == (failed == chosen)
