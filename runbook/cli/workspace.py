@@ -26,7 +26,7 @@ lazy from runbook.engine.modes import Mode
 lazy from runbook.pages import start
 lazy from runbook.records import record
 lazy from runbook.run.workspace import installing, layout, server, timers
-lazy from runbook.run.workspace.state import StatusPanel
+lazy from runbook.run.workspace.start_page import StatusPanel
 lazy from runbook.site import Site
 lazy from runbook.site.ssh_config import read_config
 
@@ -61,9 +61,9 @@ def open(
     """Run the chapters on SITE step by step, in JupyterLab.
 
     Begins a record and starts JupyterLab on working copies of the notebooks, with the parameters of SITE. The original
-    notebooks are not changed. The start page shows the cluster's status, the state of every chapter and what to run
-    next. JupyterLab listens on 127.0.0.1 and requires the token in the printed address. Ctrl-C, or File > Shut Down,
-    ends it and closes the record with its report.
+    notebooks are not changed. The start page shows the cluster's status, the notebooks by purpose and the last runs.
+    JupyterLab listens on 127.0.0.1 and requires the token in the printed address. Ctrl-C, or File > Shut Down, ends it
+    and closes the record with its report.
     """
 
     def status(site_file: Path) -> StatusPanel:

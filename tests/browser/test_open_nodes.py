@@ -50,7 +50,7 @@ def test_a_chapter_is_run_from_the_start_page(site: OpenSite, browser: Browser, 
 
     page.goto(site.url)
     start = page.locator(".runbook-workspace")
-    expect(start).to_contain_text("Next in a first rollout: 0 · Overview")
+    expect(start).to_contain_text("Deploy an app")
     expect(page.locator(".jp-OutputArea").first).to_contain_text("ZooKeeper")
     expect(page.locator(".jp-DirListing")).to_contain_text("operations")
     expect(page.locator(".jp-TableOfContents")).to_be_visible()

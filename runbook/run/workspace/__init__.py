@@ -2,7 +2,8 @@
 
 Begin with `server` for `open`, and with `layout` for `init`.
 
-- `state`: the chapters of a record with their last runs, shown by the start page: `workspace.chapters()`.
+- `state`: the chapters of a record with their last runs.
+- `start_page`: the state of the cluster, the notebooks by purpose, and the last runs.
 - `copies`: working copies of the notebooks, with the parameters of the site. The originals are never changed.
 - `server`: JupyterLab on the directory of a record; `settings`: its configuration.
 - `layout`: the files of a new working directory, from those in `files/`, and their upgrade.

@@ -16,20 +16,25 @@ from runbook.run.cells.masking import serialize
 from runbook.run.cells.parameter_cells import with_values
 from runbook.run.kernels.engine import has_parameters
 from runbook.run.notebooks import KERNEL, needs
-from runbook.run.workspace.state import StatusPanel, WorkspaceState, chapters, find_record
+from runbook.run.workspace.start_page import StartPage, StatusPanel
+from runbook.run.workspace.state import chapters, find_record
 from runbook.site import Site
 
 START = "start.ipynb"
 """The name of the start page."""
-_INTRODUCTION = Path(__file__).parent / "templates" / "start.md"
 _TEXT = """\
-The tables above show the moment at which their cells last ran. To renew them, choose *Run > Run All Cells*.
+Each chapter sets up or checks one part of this cluster. The chapters follow "the 2016 guide", a Chinese installation
+document, and keep its section numbers. You do not need to read it.
 
 The notebooks in this directory are working copies for one record, with the parameters of `{file}` and mode `{mode}`.
 To change a chapter's mode, edit `mode` in its first cell of code, and run the chapter from the top.
 The record keeps each run as a notebook of its own, so you need not save. Ctrl-C in the terminal closes the record."""
-_STATUS = "from runbook.pages.start import status\n\nstatus({file!r})"
-_STATE = "from runbook.run import workspace\n\nworkspace.chapters()"
+_CODE = """\
+# To refresh this page, choose Run > Run All Cells.
+from runbook.pages import start
+
+start.show({file!r})"""
+"""The hidden cell of the start page. JupyterLab shows the first line in its place."""
 
 
 def create(
@@ -130,19 +135,15 @@ def _is_used(copy: NotebookNode, original: NotebookNode) -> bool:
     return any(cell.get("execution_count") for cell in copy.cells) or texts(copy) != texts(original)
 
 
-def _build_outputs(shown: StatusPanel | WorkspaceState | None) -> list[NotebookNode]:
-    if shown is None:
-        return []
-    return [new_output("display_data", data={"text/html": shown._repr_html_(), "text/plain": repr(shown)})]
-
-
 def _build_start_page(site: Site, mode: str, directory: Path, status: StatusPanel | None) -> NotebookNode:
-    """Return the start page. Its cells have their first outputs already, because JupyterLab runs none by itself."""
+    """Return the start page. Its cell has a first output already, because JupyterLab runs none by itself."""
+    shown = StartPage(status, chapters(directory))
+    output = new_output("display_data", data={"text/html": shown._repr_html_(), "text/plain": repr(shown)})
+    code = _CODE.format(file=str(site.file.absolute()))
     page: NotebookNode = new_notebook(
         cells=[
-            new_markdown_cell(f"# {site.name}\n\n{_INTRODUCTION.read_text('utf-8')}", id="title"),
-            new_code_cell(_STATUS.format(file=str(site.file.absolute())), id="status", outputs=_build_outputs(status)),
-            new_code_cell(_STATE, id="state", outputs=_build_outputs(chapters(directory))),
+            new_markdown_cell(f"# {site.name}", id="title"),
+            new_code_cell(code, id="page", outputs=[output], metadata={"jupyter": {"source_hidden": True}}),
             new_markdown_cell(_TEXT.format(file=site.file, mode=mode), id="text"),
         ],
         metadata={"kernelspec": {"name": KERNEL, "display_name": "Python 3", "language": "python"}},

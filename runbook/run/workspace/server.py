@@ -29,7 +29,8 @@ from runbook.run import signals
 from runbook.run.kernels import jupyter_environment
 from runbook.run.recording import Recording
 from runbook.run.workspace import copies, settings
-from runbook.run.workspace.state import WORKING_COPIES, StatusPanel
+from runbook.run.workspace.start_page import StatusPanel
+from runbook.run.workspace.state import WORKING_COPIES
 from runbook.secrets import register
 from runbook.site import Site
 lazy from runbook.run.kernels.provisioner import WaitingProvisioner

@@ -1,14 +1,12 @@
-"""The state of the chapters in a `runbook open` session: the last outcome of each, and what to run next."""
+"""The state of the chapters in a `runbook open` session: the last outcome of each, and what it calls for."""
 
 import glob
 import json
 import os
+from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from markupsafe import Markup
-
-from runbook._util.html_text import html
 from runbook._util.numbering import is_chapter_number
 from runbook._util.wording import duration
 from runbook.engine.modes import Mode
@@ -19,12 +17,18 @@ from runbook.records import files, record
 from runbook.records.coverage import Coverage
 from runbook.records.history import ChapterHistory, History
 from runbook.run.cells import outline
-from runbook.views.marks import UNFINISHED, Tone, mark_of
 lazy from runbook.run.workspace.layout import FILES
 
 NOT_RUN, NOT_FINISHED = "not run", "not finished"
 WORKING_COPIES = "working-copies"
 """The directory of a record that JupyterLab serves."""
+_HINTS: Mapping[str, str] = {
+    NOT_FINISHED: "Run its remaining cells. The last one records the outcome.",
+    Outcome.SKIPPED: "No section did anything. Run its cells from top to bottom.",
+    Outcome.INCOMPLETE: "Supply what its last cell names as not examined, then run it again.",
+    Outcome.DRIFT: "Review the differences. To remove them, run the chapter in mode apply.",
+    Outcome.FAILED: "Fix the errors that the notebook shows, then run it again.",
+}
 
 
 @dataclass(frozen=True)
@@ -40,22 +44,14 @@ class ChapterState:
 
     @property
     def title(self) -> str:
-        """The heading of the notebook, for instance `1 · ZooKeeper`; without one, the name of the file."""
-        try:
-            cells = json.loads(files.read(self.path))["cells"]
-            heading = next(line for cell in cells for line in "".join(cell["source"]).splitlines())
-        except LookupError, TypeError, ValueError, StopIteration:
-            heading = ""
-        return heading.removeprefix("# ") if heading.startswith("# ") else self.path.stem
+        return read_title(self.path)
 
     @property
     def status(self) -> str:
         """The outcome of the last run, `not finished`, or `not run`."""
         if self.run is None:
             return NOT_RUN
-        if self.run.outcome_text == Outcome.DIED and not self.run.finished:  # its kernel may still run
-            return NOT_FINISHED
-        return self.run.outcome_text
+        return describe_outcome(self.run)
 
     def passed(self, mode: Mode) -> bool:
         """Return whether later chapters can run in `mode`.
@@ -65,37 +61,18 @@ class ChapterState:
         return self.status in (Outcome.OK, Outcome.CHANGED, *([Outcome.WOULD_CHANGE] if mode is Mode.PLAN else []))
 
     @property
-    def lead_in(self) -> str:
-        """The words that announce it as the next chapter. If it was not run here, an earlier record may have it."""
-        if self.status == NOT_RUN:
-            return "Next in a first rollout"
-        return "Next"
+    def hint(self) -> str:
+        """What to do after its last run; empty if that calls for nothing."""
+        return _HINTS.get(self.status, "")
 
 
 @dataclass(frozen=True, repr=False)
 class WorkspaceState:
-    """What the start page shows."""
+    """The chapters in the `directory` of the working copies, and the `history` of their record."""
 
     directory: Path
     history: History
     chapters: tuple[ChapterState, ...]
-
-    @property
-    def next(self) -> tuple[ChapterState | None, str]:
-        """The chapter to run next, and what to do with it; None if all have passed."""
-        mode = Mode(self.history.first_entry["mode"])
-        for chapter in self.chapters:
-            if not chapter.passed(mode):
-                return chapter, {
-                    NOT_RUN: "Run its cells from top to bottom. On a running cluster, open only the chapter you need.",
-                    NOT_FINISHED: "Run its remaining cells. The last one records the outcome.",
-                    Outcome.SKIPPED: "No section did anything. Run its cells from top to bottom.",
-                    Outcome.INCOMPLETE: "Supply what its last cell names as not examined, then run it again.",
-                    Outcome.DRIFT: "Review the differences. To remove them, run the chapter in mode apply.",
-                }.get(chapter.status, "Fix the errors that the notebook shows, then run it again.")
-        if mode is Mode.PLAN:
-            return None, "Every chapter has run. To make the changes, run: runbook open SITE --mode apply"
-        return None, "Every chapter has passed. End JupyterLab (File > Shut Down) to close the record."
 
     def was_run(self, number: str) -> bool:
         """Return whether the chapter with this number was started before."""
@@ -138,61 +115,6 @@ class WorkspaceState:
             rows.append((chapter, chapter.status, how, remark))
         return rows
 
-    def __repr__(self) -> str:
-        chapter, action = self.next
-        lines = [f"{chapter.title}: {' '.join(filter(None, texts))}" for chapter, *texts in self.rows()]
-        return "\n".join([*lines, f"{chapter.lead_in.lower()}: {chapter.title}: {action}" if chapter else action])
-
-    def _repr_html_(self) -> Markup:
-        """Return the site, the chapters as links to their notebooks, and what to do next.
-
-        JupyterLab opens relative links itself. `mathjax_ignore` keeps it from reading text between dollar signs as a
-        formula.
-        """
-        opened = self.history.opened
-        hosts = [
-            _render_row(host["name"], host["address"], ", ".join(host["roles"]))
-            for host in opened["parameters"]["hosts"]
-        ]
-        chapters = [
-            _render_row(_render_link(chapter.path.name, chapter.title), _render_badge(status), how, failure)
-            for chapter, status, how, failure in self.rows()
-        ]
-        chapter, action = self.next
-        step = Markup()
-        if chapter:
-            step = html(t"<b>{chapter.lead_in}: {_render_link(chapter.path.name, chapter.title)}</b><br>")
-        operations = [
-            _render_link(path.relative_to(self.directory).as_posix(), path.stem.replace("_", " "))
-            for path in sorted(self.directory.glob("operations/*.ipynb"))
-        ]
-        others = html(t"<p>At any time: {Markup(', ').join(operations)}</p>") if operations else ""
-        return html(
-            t'<div class="runbook-workspace mathjax_ignore"><p style="border-left:4px solid {Tone.GOOD.colour};'
-            t'padding:.4em .8em;background:{Tone.GOOD.tint}">{step}{action}</p>'
-            t"<table>{_render_head('chapter', 'in this record', 'last run', '')}<tbody>{chapters}</tbody></table>"
-            t"{others}"
-            t"<table>{_render_head('host', 'address', 'roles')}<tbody>{hosts}</tbody></table></div>"
-        )
-
-
-@dataclass(frozen=True, repr=False)
-class StatusPanel:
-    """The status of the cluster on the start page: the name, the state and the summary of each part.
-
-    Its styles are inline, because JupyterLab drops the style sheet of a `Table` from an output that it has not run.
-    """
-
-    caption: str
-    rows: tuple[tuple[str, str, str], ...]
-
-    def __repr__(self) -> str:
-        return "\n".join([self.caption, *(": ".join(row) for row in self.rows)])
-
-    def _repr_html_(self) -> Markup:
-        rows = [_render_row(part, _render_badge(state), text) for part, state, text in self.rows]
-        return html(t'<div class="mathjax_ignore"><p>{self.caption}</p><table>{rows}</table></div>')
-
 
 def chapters(directory: Path | None = None) -> WorkspaceState:
     """Return the chapters of a record with their state, for the start page.
@@ -208,6 +130,23 @@ def chapters(directory: Path | None = None) -> WorkspaceState:
     notebooks = sorted(directory.glob("[0-9][0-9]_*.ipynb"))
     states = tuple(ChapterState(path, runs.get(str(int(path.name[:2])))) for path in notebooks)
     return WorkspaceState(directory, history, states)
+
+
+def describe_outcome(run: ChapterHistory) -> str:
+    """Return the outcome of a run, or `not finished`."""
+    if run.outcome_text == Outcome.DIED and not run.finished:  # its kernel may still run
+        return NOT_FINISHED
+    return run.outcome_text
+
+
+def read_title(notebook: Path) -> str:
+    """Return the heading of a notebook, for instance `1 · ZooKeeper`; without one, the name of the file."""
+    try:
+        cells = json.loads(files.read(notebook))["cells"]
+        heading = next(line for cell in cells for line in "".join(cell["source"]).splitlines())
+    except LookupError, TypeError, ValueError, StopIteration:
+        heading = ""
+    return heading.removeprefix("# ") if heading.startswith("# ") else notebook.stem
 
 
 def find_record(directory: Path) -> Path:
@@ -240,22 +179,3 @@ def _abridge(failure: str) -> str:
     """Return a failure in one line: its first line and its last three, among which a script gives its reason."""
     first_line, *further = failure.partition(HINT)[0].rstrip().split("\n")
     return " · ".join([first_line, *further[-3:]])
-
-
-def _render_link(path: str, text: str) -> Markup:
-    return html(t'<a href="{path}">{text}</a>')
-
-
-def _render_head(*titles: str) -> Markup:
-    return html(t"<thead>{_render_row(*titles, tag='th')}</thead>")
-
-
-def _render_row(*cells: str, tag: str = "td") -> Markup:
-    elements = [html(t'<{tag} style="text-align:left">{cell}</{tag}>') for cell in cells]
-    return html(t"<tr>{elements}</tr>")
-
-
-def _render_badge(status: str) -> Markup:
-    mark = UNFINISHED if status == NOT_FINISHED else mark_of(status)
-    style = f"background:{mark.tone.tint};padding:.1em .5em;border-radius:3px;white-space:nowrap"
-    return html(t'<span style="{style}">{mark.symbol} {status}</span>')

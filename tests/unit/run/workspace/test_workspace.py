@@ -25,6 +25,7 @@ from runbook.run.open_chapter.run import ChapterRun
 from runbook.run.recording import Recording
 from runbook.run.workspace import copies, settings, state
 from runbook.run.workspace.server import serve
+from runbook.run.workspace.start_page import StartPage
 from runbook.secrets import register
 from runbook.site import Site
 from runbook.views.findings import Severity
@@ -61,7 +62,7 @@ def titles(directory: Path) -> list[str]:
     return [chapter.status for chapter in state.chapters(directory).chapters]
 
 
-def test_chapters_show_their_last_run_and_what_comes_next(directory: Path) -> None:
+def test_chapters_show_their_last_run(directory: Path) -> None:
     assert titles(directory) == ["not run"] * 3
     first = ZooKeeperPractice.open(SITE, "apply")
     assert titles(directory) == ["not run", "not finished", "not run"]
@@ -74,10 +75,7 @@ def test_chapters_show_their_last_run_and_what_comes_next(directory: Path) -> No
     again.finish()
     current = state.chapters()
     assert titles(directory) == ["not run", "ok", "not run"]
-    assert current.next[0] is current.chapters[0]
-    assert "next in a first rollout: nothing_to_do: Run its cells" in repr(current)
-    assert "On a running cluster, open only the chapter you need" in repr(current)
-    page = current._repr_html_()
+    page = StartPage(None, current)._repr_html_()
     assert '<a href="01_changes.ipynb">changes</a>' in page
     assert "mathjax_ignore" in page
     history = record.history_of(directory)
@@ -90,7 +88,9 @@ def test_failure_is_shown_escaped(directory: Path) -> None:
     with pytest.raises(RunbookError), opened.section("1.1", "Members"):
         raise RunbookError("wrong <b>")
     opened.close()
-    assert "wrong &lt;b&gt;" in state.chapters()._repr_html_()
+    page = StartPage(None, state.chapters())._repr_html_()
+    assert "wrong &lt;b&gt;" in page
+    assert "Fix the errors" in page
 
 
 def test_chapter_names_predecessors_that_have_not_passed(directory: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -218,9 +218,10 @@ def test_start_page_opens_with_the_status_or_why_it_is_unknown(answer, shown, tm
     site = Site.load(SITE)
     recording = Recording.open(site, Mode.PLAN, tmp_path, print, takes_lock=False)
     copies.create(site, "plan", ROOT / "notebooks", recording.directory, status)
+    _, cluster, introduction = nbformat.read(recording.directory / "start.ipynb", as_version=4).cells
     recording.close()
-    introduction, cluster, *_ = nbformat.read(recording.directory / "start.ipynb", as_version=4).cells
     assert '"the 2016 guide"' in introduction.source
+    assert cluster.metadata.jupyter.source_hidden
     assert shown in cluster.outputs[0].data["text/html"]
 
 
