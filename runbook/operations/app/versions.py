@@ -9,6 +9,7 @@ from runbook.cluster.cluster import Cluster
 from runbook.errors import StepFailed
 from runbook.secrets import MASK, Secret, located_references
 from runbook.secrets.recognition import may_have_been_secret
+from runbook.secrets.words import has_code
 from runbook.services.marathon.apps.recovery import GONE
 from runbook.services.marathon.definitions import STATE, App, AppDifference, differences, without_fields
 from runbook.services.marathon.normal_form import docker_of
@@ -172,7 +173,10 @@ def _describe_change(difference: AppDifference) -> str:
     """Return a difference with its values; only its field if both are hidden."""
     if isinstance(difference.current, Secret) and isinstance(difference.desired, Secret):
         return f"{difference.field} changed"
-    return str(difference)
+    if not _FREE_TEXT.match(difference.field):
+        return str(difference)
+    # A former version may have had a secret in a place that no rule knows.
+    return re.sub(r"[A-Za-z0-9]{8,}", lambda word: MASK if has_code(word[0]) else word[0], str(difference))
 
 
 def _reverse_difference(difference: AppDifference, declared: App, target: App) -> AppDifference:
