@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import Any, NamedTuple, Self
 
-import pandas as pd
+lazy import pandas as pd
 
 from runbook.engine.hosts import Hosts
 from runbook.hosts.facts import FactAnswer, FactUnknown, Found, HostFacts, Missing, Unknown

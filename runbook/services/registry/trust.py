@@ -19,7 +19,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
-import pandas as pd
+lazy import pandas as pd
 
 from runbook._util.hashing import sha256
 from runbook.engine.hosts import Hosts

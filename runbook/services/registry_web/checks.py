@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 
-import pandas as pd
+lazy import pandas as pd
 
 from runbook._util.wording import first, plural
 from runbook.engine.checks import CheckOutcome

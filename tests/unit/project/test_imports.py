@@ -33,6 +33,10 @@ def test_status_imports_no_frames_and_no_rules() -> None:
     assert imported(program) & {"pandas", "numpy", "fabric", "IPython", "jinja2"} == set()
 
 
+def test_the_rules_of_status_import_no_frames() -> None:
+    assert imported("import runbook.overview.vital_rules") & {"pandas", "numpy", "IPython"} == set()
+
+
 def test_a_kernel_keeps_its_notebook_and_closes_its_record_without_nbformat() -> None:
     program = "import runbook.run.chapter, runbook.run.standalone, runbook.records.report, runbook.records.signatures"
     assert imported(program) & {"nbformat", "jsonschema", "papermill", "requests"} == set()

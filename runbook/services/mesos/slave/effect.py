@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-import pandas as pd
+lazy import pandas as pd
 
 from runbook.engine.change import Change
 from runbook.engine.gates.tasks import AffectedTask, TaskListing, app_of
