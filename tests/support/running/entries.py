@@ -203,7 +203,7 @@ class Shop:
         pattern = r"//(127.0.0.1:\d+)/\S*token=(\S+)"
         address, token = self.wait_for(lambda: re.search(pattern, self.log.read_text())).groups()
         browser = Browser(address, token)
-        self._stack.callback(browser.socket.shutdown)
+        self._stack.callback(lambda: browser.socket.shutdown())  # a restart replaces it
         return browser
 
     def _reap(self, process: psutil.Popen) -> None:
@@ -227,8 +227,11 @@ class Browser:
         self._token = {"token": token}
         kernel = self._post(f"http://{address}/api/sessions", content).json()["kernel"]["id"]
         self._url = f"http://{address}/api/kernels/{kernel}"
-        url = f"ws://{address}/api/kernels/{kernel}/channels?token={token}"
-        self.socket = create_connection(url, timeout=TIMEOUT, http_no_proxy=["127.0.0.1"])
+        self._channels = f"ws://{address}/api/kernels/{kernel}/channels?token={token}"
+        self.socket = self._connect()
+
+    def _connect(self):
+        return create_connection(self._channels, timeout=TIMEOUT, http_no_proxy=["127.0.0.1"])
 
     def send(self, code: str, cell: str | None = None) -> str:
         """Begin to run a cell, and return the id of the request. `cell` is its id."""
@@ -275,7 +278,10 @@ class Browser:
         self._post(f"{self._url}/interrupt", {})
 
     def restart_kernel(self) -> None:
+        """Restart it, and connect again, as the page does. Only then does the server wait until outputs arrive."""
         self._post(f"{self._url}/restart", {})
+        self.socket.close()
+        self.socket = self._connect()
 
     def _post(self, url: str, content: dict) -> requests.Response:
         with requests.Session() as session:
