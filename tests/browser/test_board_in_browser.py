@@ -112,7 +112,8 @@ def row(page: Page, table: str, content: str) -> Locator:
 def open_app(page: Page, cluster: Cluster, name: str, **fields: Any) -> None:
     cluster.marathon.put({"id": name, "cmd": "sleep 25", **fields})
     press(page, "Apps")
-    row(page, "Apps", name).click()
+    # Until the tab has changed, the overview shows a table of this name too, with three columns.
+    row(page, "Apps", name).filter(has=page.locator("td:nth-child(4)")).click()
     expect(page.get_by_role("heading", name=name, level=2)).to_contain_text("running")
 
 

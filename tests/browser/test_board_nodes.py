@@ -97,7 +97,8 @@ def running(marathon: Marathon) -> int:
 
 def test_an_app_is_scaled_and_its_output_read(page: Page, board: Console, marathon: Marathon) -> None:
     press(page, "Apps")
-    row(page, "Apps", "/board").click()
+    # Until the tab has changed, the overview shows a table of this name too, with three columns.
+    row(page, "Apps", "/board").filter(has=page.locator("td:nth-child(4)")).click()
     expect(page.get_by_role("heading", name="/board")).to_contain_text("running")
     page.get_by_label("Instances").fill("2")
     page.get_by_label("Instances").press("Tab")
