@@ -1,4 +1,4 @@
-"""Write HTML, in which every value is escaped unless its type says that it is HTML already."""
+"""Build HTML from template strings. Every value is escaped, unless it is `Markup`."""
 
 from string.templatelib import Interpolation, Template, convert
 

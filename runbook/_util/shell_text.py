@@ -1,4 +1,4 @@
-"""Write text for sh, in which every value is quoted unless its type says that it is shell text already."""
+"""Build shell text from template strings. Every value is quoted, unless it is an `Sh`."""
 
 import shlex
 from collections.abc import Iterable

@@ -14,7 +14,7 @@ DEATHS = 3
 _RELAUNCH = 30.0
 """Seconds that a start and the report of an end may take."""
 PROVEN = 2 * SHORT_LIFE + _RELAUNCH
-"""Seconds of running after which no earlier death counts, so that nobody needs to ask for them."""
+"""Seconds of running after which no earlier death counts. The deaths of an older process are not read."""
 
 
 @dataclass(frozen=True)

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from runbook._util.concurrency import poll
 from runbook._util.wording import first
@@ -22,16 +23,21 @@ from runbook.hosts.facts.system import Clock
 _HINT = "read its log with `journalctl -u NAME` or `docker logs NAME` on that host, and correct its settings"
 
 
+class _Call(NamedTuple):
+    """When a call of steps began and ended, as values of `time.monotonic`."""
+
+    began: float
+    ended: float
+
+
 @dataclass
 class OwnDaemons:
     """The daemons that a notebook has declared, by host and label.
 
-    `_began`: when the call began that has last changed one; `_changed`: when it ended. `_ran`: those that a step has
-    left running.
+    `_changed`: the call that has last changed one. `_ran`: those that a step has left running.
     """
 
-    _began: dict[tuple[str, str], float] = field(default_factory=dict)
-    _changed: dict[tuple[str, str], float] = field(default_factory=dict)
+    _changed: dict[tuple[str, str], _Call] = field(default_factory=dict)
     _ran: set[tuple[str, str]] = field(default_factory=set)
 
     def note(self, results: Iterable[StepResult], began: float) -> None:
@@ -41,13 +47,13 @@ class OwnDaemons:
             if result.status in (Status.OK, Status.CHANGED):
                 self._ran.add(key)
             if result.status is Status.CHANGED:
-                self._began[key], self._changed[key] = began, time.monotonic()
+                self._changed[key] = _Call(began, time.monotonic())
 
     def judge(self, hosts: Hosts, steps: Mapping[str, Sequence[FactStep]]) -> CheckOutcome | None:
         """Watch the changed daemons among `steps` together, and judge all. None if all stay up unchanged."""
         daemons = {host: listed for host, own in steps.items() if (listed := _select_daemons(own))}
         keys = {(host, daemon.label) for host, listed in daemons.items() for daemon in listed}
-        changes = [self._changed[key] for key in keys & self._changed.keys()]
+        changes = [self._changed[key].ended for key in keys & self._changed.keys()]
         limit = hosts.site.marathon.watch_seconds
         left = max((limit - (time.monotonic() - moment) for moment in changes), default=0.0)
 
@@ -83,7 +89,7 @@ class OwnDaemons:
         now = host.need(Clock()).now
         if evidence := judge_processes(deaths, now):
             return f"keeps dying: {evidence}"
-        if key in self._began and now - deaths[-1].ended < time.monotonic() - self._began[key]:
+        if key in self._changed and now - deaths[-1].ended < time.monotonic() - self._changed[key].began:
             return f"has ended after {deaths[-1].seconds:.0f} s, and was started again"
         return ""
 

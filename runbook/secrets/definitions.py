@@ -3,8 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from runbook.secrets import literals
-from runbook.secrets.logs import list_secrets
+from runbook.secrets.logs import find_literals, list_secrets
 from runbook.secrets.recognition import holds_secret
 from runbook.secrets.redaction import SHORTEST
 
@@ -31,7 +30,7 @@ def list_task_secrets(app: Mapping[str, Any]) -> set[str]:
     for name, value in labels:
         if holds_secret(name, value):
             secrets |= list_secrets({name: value})
-    parts = _find_literals({field: value for field, value in app.items() if field not in ("env", *_OF_MARATHON)})
+    parts = _find_in_data({field: value for field, value in app.items() if field not in ("env", *_OF_MARATHON)})
     return secrets | {part for part in parts if len(part) >= SHORTEST and part.isprintable()}
 
 
@@ -45,14 +44,13 @@ def _list_parameters(app: Mapping[str, Any]) -> list[tuple[str, str]]:
     return [(str(item.get("key")), str(item.get("value"))) for item in docker.get("parameters") or ()]
 
 
-def _find_literals(data: object, earlier: list[str] | None = None) -> Iterator[str]:
+def _find_in_data(data: object, earlier: list[str] | None = None) -> Iterator[str]:
     """Yield the secrets in all texts of JSON-like data. `earlier` has the arguments before a text in a list."""
     if isinstance(data, str):
-        for start, end in literals.spans(data, (), earlier):
-            yield from (data[start:end], data[start:end].partition(":")[2])  # a URL has `user:password`
+        yield from find_literals(data, earlier)
     elif isinstance(data, Mapping):
         for value in data.values():
-            yield from _find_literals(value)
+            yield from _find_in_data(value)
     elif isinstance(data, list):
         for position, item in enumerate(data):
-            yield from _find_literals(item, [word for word in data[:position] if isinstance(word, str)])
+            yield from _find_in_data(item, [word for word in data[:position] if isinstance(word, str)])

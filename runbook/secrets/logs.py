@@ -1,7 +1,7 @@
 """Mask the log of a task or a container with the secrets in its own environment, which no parameter file need name."""
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from runbook.secrets import literals
 from runbook.secrets.masking import mask
@@ -37,10 +37,15 @@ def _find_secret_parts(name: str, value: str) -> Iterator[str]:
     elif holds_secret(name, value):
         if value.startswith(("{", "[")):
             yield from telling_parts(name, value)
-        for start, end in literals.spans(value, ()):
-            yield from (value[start:end], value[start:end].partition(":")[2])  # a URL has `user:password`
+        yield from find_literals(value)
     elif _CODE.fullmatch(value) and has_code(value) and not _IDENTIFIES.fullmatch(name):
         yield value
+
+
+def find_literals(text: str, earlier: Sequence[str] | None = None) -> Iterator[str]:
+    """Yield the secrets in a text, as a log may repeat them. `earlier`: see `literals.spans`."""
+    for start, end in literals.spans(text, (), earlier):
+        yield from (text[start:end], text[start:end].partition(":")[2])  # a URL has `user:password`
 
 
 def mask_log(text: str, secrets: Iterable[str]) -> str:

@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from runbook.cluster.causes.diagnosis import Diagnosis
 from runbook.overview.daemon_states import UNKNOWN
 from runbook.pages.board.health import ClusterReadings
 from runbook.pages.board.labels import Labels
@@ -57,9 +58,9 @@ def judge_apps(readings: ClusterReadings, labels: Labels) -> Sequence[Row]:
 
 def _add_causes(verdicts: Mapping[str, _Verdict], readings: ClusterReadings) -> Iterator[Row]:
     """Yield a row for each verdict. A root cause with that subject replaces a verdict that is better."""
-    diagnosis = readings.causes.current
+    diagnosis = readings.causes.current or Diagnosis()
     causes: dict[str, list[_Verdict]] = {}
-    for root in diagnosis.roots if diagnosis else ():
+    for root in diagnosis.roots:
         if root.severity.is_alarming:
             causes.setdefault(root.subject, []).append(_Verdict(root.severity.value, root.cause))
     for name, verdict in verdicts.items():

@@ -22,7 +22,7 @@ _OF_VARIABLES = ("variable", "json")
 def plant(source, *, known=True):
     """Return a text with each form between two ordinary words, and its secrets by source and form.
 
-    In a person's note and in an app, a variable is no secret unless its name or its look says so.
+    In a person's note and in an app, a variable is a secret only by its name or the form of its value.
     """
     draw = random.Random(source)
     forms = [form for form in FORMS if (known or form != "known")]
