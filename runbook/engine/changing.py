@@ -87,9 +87,12 @@ def begin_test(host: str, what: str) -> None:
     emit(event=EVENT, host=host, steps=[what], changes=[])
 
 
-def record_standing(*lines: str) -> None:
-    """Record what the operator must know if the chapter dies from now on: what is changed, and what to do next.
+def record_standing(*lines: str, hint: str = "", command: str = "") -> None:
+    """Record how things stand if the chapter fails or dies from now on, and the one action that then holds.
 
-    The lines replace those of the last call. Call it before a change too: a kernel that is killed records nothing.
+    `lines` are whole sentences on the present state. `hint` says what to do, and `command` does it, with `SITE` for the
+    parameter file. A failure shows them after `Now:` and `Next:`. Each call replaces the last, and one without
+    arguments withdraws it. Call it before a change too: a kernel that is killed records nothing.
     """
-    emit(event="standing", lines=list(lines))
+    way_on = {name: text for name, text in {"hint": hint, "command": command}.items() if text}
+    emit(event="standing", lines=list(lines), **way_on)

@@ -35,6 +35,7 @@ from runbook.records.planned_changes import count_changes
 from runbook.records.section_history import SectionHistory, last_runs
 from runbook.records.undone import find_undone
 from runbook.records.upgrade import FormatTraits, remove_outdated_note, traits_of, upgrade_entry
+from runbook.views.next_action import NextAction
 
 NO_END = "ended without reporting a result"
 OPENED = ("record", "site", "mode", "operator", "commit", "dirty", "parameters")
@@ -56,7 +57,8 @@ class ChapterHistory:
 
     `not_run` has the numbers of the sections that are outside the range, or whose cells were not run. It is None if a
     chapter that was opened by hand does not report them. `format` is that of the record.
-    `standing` is its last account of what it has changed (`runbook.engine.changing.record_standing`).
+    `standing` is its last account of what it has changed, and `way_on` the hint and the command that go with it
+    (`runbook.engine.changing.record_standing`).
     `interruption` names the request after which it stopped at a safe point, since format 7.
 
     `started` is the entry that began it. `notebook` names the one that its kernel has kept, since format 8.
@@ -74,6 +76,7 @@ class ChapterHistory:
     not_run: list[str] | None = None
     format: int = 4
     standing: Sequence[str] = ()
+    way_on: NextAction = field(default_factory=NextAction)
     interruption: str | None = None
     started: Entry = field(default_factory=dict, repr=False)
     notebook: str = ""
@@ -531,7 +534,9 @@ class History:
             case "rollback":
                 self.rolled_back_in = len(self.attempts)
             case "standing":
-                self._find_or_begin_chapter(place).standing = entry["lines"]
+                chapter = self._find_or_begin_chapter(place)
+                chapter.standing = entry["lines"]
+                chapter.way_on = NextAction(entry.get("hint", ""), entry.get("command", ""))
             case "chosen":
                 self.choices.setdefault(entry["chapter"], {})[entry["name"]] = entry["value"]
             case "record_closed":
