@@ -37,6 +37,8 @@ class RestoreAttempt(msgspec.Struct, frozen=True):
     saved: the backups that it made of what it overwrites, the oldest first.
     ended: those of `parts` that it or a later run has brought to their end.
     items: what it has done to each item of the part `database` that differed. None if that is not known.
+    selected: all parts that it was to restore, like `parts`. Earlier releases did not store them.
+    cleanup: the SQL statements that remove its working data from MySQL. None if they are not known.
     """
 
     site: Annotated[str, msgspec.Meta(pattern=r"\A[^/\x00]+\Z")]
@@ -47,6 +49,21 @@ class RestoreAttempt(msgspec.Struct, frozen=True):
     ended: tuple[str, ...] = ()
     items: dict[str, ItemChange] | None = None
     format: Annotated[int, msgspec.Meta(ge=1, le=FORMAT)] = 1
+    selected: dict[str, tuple[str, ...]] = {}
+    cleanup: tuple[str, ...] | None = None
+
+    @property
+    def wanted(self) -> dict[str, tuple[str, ...]]:
+        """The parts that it is known to have been meant to restore."""
+        return self.selected | self.parts
+
+    @property
+    def open_parts(self) -> list[str]:
+        """The parts that it has begun, and that have not ended."""
+        return [part for part in self.parts if part not in self.ended]
+
+    def list_items(self, change: ItemChange) -> list[str]:
+        return sorted(item for item, done in (self.items or {}).items() if done is change)
 
     def has_changed(self, part: str) -> bool:
         if part not in self.parts:
@@ -78,8 +95,8 @@ def unfinished_restores(store: StoreDirectory) -> list[RestoreAttempt]:
         try:
             attempt = from_json(files.read(path), RestoreAttempt)
         except (OSError, RecordError, msgspec.MsgspecError) as error:
-            hint = "delete this file of an interrupted restore; `runbook backup list` shows what that restore saved"
-            raise BackupError(f"{path}: cannot be read", hint) from error
+            hint = "delete this file; `runbook backup list` shows what that restore saved"
+            raise BackupError(f"{path}, the entry of an interrupted restore, cannot be read", hint) from error
         if attempt.path(store) == path:  # not a copy that a file manager has made
             attempts.append(attempt)
     return attempts

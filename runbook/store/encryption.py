@@ -41,7 +41,7 @@ class Recipients:
             literal = item.startswith(("age1", "ssh-")) and not Path(item[:200]).exists()
             lines = [item] if literal else _list_key_lines(_read_key_file(Path(item).expanduser()))
             if not lines:
-                raise BackupError(f"{item}: no public key", "name a file such as ~/.ssh/id_ed25519.pub")
+                raise BackupError(f"{item} contains no public key", "name a file such as ~/.ssh/id_ed25519.pub")
             for line in lines:
                 key = public_keys.without_comment(line)
                 try:
@@ -108,7 +108,7 @@ class Identities:
     def decrypt(self, file: IO[bytes]) -> Iterator[bytes]:
         """Yield the content of an encrypted file. Raises BackupError for a wrong key or a damaged file."""
         if not self.keys:
-            raise BackupError("the backup is encrypted", "name the private key with --identity")
+            raise BackupError("the backup is encrypted, and no key was given", "name the private key with --identity")
         pieces: queue.Queue[bytes | Exception | None] = queue.Queue(_AHEAD)
         abandoned = threading.Event()
 

@@ -18,9 +18,12 @@ def extract(backup: Backup, part: str, target: Path) -> int:
     The directory appears whole or not at all. Raises BackupError.
     """
     if part not in backup.manifest.parts:
-        raise BackupError(f"backup {backup.id} has no {part}", f"it has {', '.join(backup.manifest.parts)}")
+        raise BackupError(
+            f"backup {backup.id} has no part {part}",
+            f"name one of its parts with --only: {', '.join(backup.manifest.parts)}",
+        )
     if os.path.lexists(target):
-        raise BackupError(f"{target} exists", "name a new directory")
+        raise BackupError(f"{target} exists, and nothing is extracted over it", "name a new directory with --to")
     contents = _map_files_to_entries(backup, part)
     try:
         target.parent.mkdir(parents=True, exist_ok=True)

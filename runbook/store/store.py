@@ -43,8 +43,10 @@ class Store(StoreDirectory):
         except OSError as error:
             hint = "check the path, and that its disk is mounted; if there is no backup yet, run: runbook backup SITE"
             if not os.path.lexists(root):
-                raise NoSuchBackups(f"{root}: not a directory of backups: it does not exist", hint) from error
-            raise BackupError(f"{root}: not a directory of backups: {MARKER}: {error.strerror}", hint) from error
+                raise NoSuchBackups(f"{root} is not a directory of backups: it does not exist", hint) from error
+            raise BackupError(
+                f"{root} is not a directory of backups: its file {MARKER} cannot be read ({error.strerror})", hint
+            ) from error
         return cls(root.absolute(), identities or Identities())
 
     @classmethod
@@ -104,7 +106,7 @@ class Store(StoreDirectory):
         with self.locked():
             with writing(self.root):
                 if not recipients.keys and self.root.stat().st_mode & 0o077:
-                    message = f"{self.root}: others can enter it, and the backup would not be encrypted"
+                    message = f"other users could read the unencrypted backup, because they can enter {self.root}"
                     raise BackupError(message, f"run chmod 700 {self.root}, or encrypt the backup with --recipient")
                 self.blobs.clear_temporary()
                 for name in ("files", "backups"):
@@ -132,8 +134,10 @@ class Store(StoreDirectory):
         hint = f"choose one from `runbook backup list {shlex.quote(str(self.root))}`"
         if reference != "last":
             matching = [name for name in self.ids() if name.startswith(reference)]
-            if len(matching) != 1:
-                raise BackupError(f"{self.root}: {len(matching) or 'no'} backups begin with {reference!r}", hint)
+            if not matching:
+                raise BackupError(f"{self.root} has no backup whose name begins with {reference!r}", hint)
+            if len(matching) > 1:
+                raise BackupError(f"{self.root} has {len(matching)} backups whose names begin with {reference!r}", hint)
             return self.backup(matching[0])
         readable, damaged = self.backups()
         of_site = [backup for backup in readable if site in (None, backup.manifest.site)]

@@ -33,7 +33,7 @@ def of_backup(manifest: BackupManifest, new_bytes: int) -> Conclusion:
             rows.append(("⚠", name, f"not whole: {summary['text']}"))
         else:
             rows.append(("✓", name, summary["text"]))
-    rows += [("✗", name, "not saved") for name in manifest.failures]
+    rows += [("⚠", name, "not saved") for name in manifest.failures]
     if not new_bytes:
         new = "nothing new"
     elif new_bytes >= manifest.size or size(new_bytes) == size(manifest.size):
@@ -44,6 +44,16 @@ def of_backup(manifest: BackupManifest, new_bytes: int) -> Conclusion:
     if not manifest.complete:
         verdict = ""  # the failure names the backup
     return Conclusion(verdict, [*part_lines(rows), *not_saved(_summarize_uncovered(manifest))], covers_changes=True)
+
+
+def describe_partial(manifest: BackupManifest) -> list[str]:
+    """Return sentences on what a partial backup lacks, and what it has."""
+    lines = [f"Backup {manifest.id} is partial."]
+    if manifest.failures:
+        lines.append(f"It lacks these parts: {', '.join(manifest.failures)}.")
+    if incomplete := [name for name in manifest.parts if name in manifest.shortcomings]:
+        lines.append(f"It has only some of these parts: {', '.join(incomplete)}.")
+    return [*lines, "All that it has can be restored."]
 
 
 def _summarize_uncovered(manifest: BackupManifest) -> list[str]:

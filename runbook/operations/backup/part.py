@@ -29,6 +29,7 @@ class Difference:
     unreadable: what is overwritten cannot be saved first, such as a corrupt table. The restore asks at a gate.
     obstacle: why this item cannot be restored, and what to do. It fails alone, and `restore` leaves it as it is.
     drops: the item is removed, and nothing takes its place.
+    only_rows: a table differs in nothing but its rows. is_leftover: it is working data of an interrupted restore.
     values, machines: for the record, the values of an item without a `diff`, and the hosts of an app's tasks.
     """
 
@@ -41,6 +42,8 @@ class Difference:
     unreadable: bool = False
     obstacle: str = ""
     drops: bool = False
+    only_rows: bool = field(default=False, compare=False, repr=False)
+    is_leftover: bool = field(default=False, compare=False, repr=False)
     values: str = field(default="", compare=False, repr=False)
     machines: tuple[str, ...] = field(default=(), compare=False, repr=False)
 
@@ -69,11 +72,13 @@ class Clearance:
     renew: returns a new plan that is approved and saved, and whose conditions hold. It may wait for an answer.
     save: saves again what a plan overwrites, in place of the part's earlier copies. It asks nothing.
     report: notes what is done to items. Report `UNKNOWN` before a change, and make none if that raises.
+    leave: notes the SQL statements that remove the part's working data, should the run die from now on.
     """
 
     renew: Callable[[], RestorePlan]
     save: Callable[[RestorePlan], None]
     report: Callable[[Mapping[str, ItemChange]], None] = lambda changes: None
+    leave: Callable[[Sequence[str]], None] = lambda statements: None
 
 
 class Part(ABC):

@@ -12,10 +12,10 @@ from runbook.engine.gates.request import GateRequest
 from runbook.engine.gates.rounds import ROUNDS, cleared
 from runbook.engine.modes import Mode, Status
 from runbook.engine.results import StepResult
-from runbook.errors import GateRefused, RecordError, RunbookError, StepFailed
+from runbook.errors import GateRefused, RunbookError, StepFailed
 from runbook.events import Note, emit_note
 from runbook.operations.backup.data.part import RESTORE_DATA
-from runbook.operations.backup.database.plan import LEFTOVERS, RESTORE_DATABASE
+from runbook.operations.backup.database.plan import RESTORE_DATABASE
 from runbook.operations.backup.part import Clearance, Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.saving import FATAL, announce, record_failure
 from runbook.operations.backup.undo import Plans, Undo
@@ -35,6 +35,7 @@ class RestoreRun:
 
     `ages`: the age of the backup for the gates, then those at which an approval in the parameters may have been made.
     `done`: by part, what is confirmed as restored. `failed`: for each part that has ended, the items that still differ.
+    `compared`: in mode `verify`, the differences of each part that could be compared.
     """
 
     operation: Operation
@@ -47,6 +48,7 @@ class RestoreRun:
     _coming: frozenset[str] = frozenset()
     done: dict[str, list[Difference]] = field(default_factory=dict)
     failed: dict[str, list[str]] = field(default_factory=dict)
+    compared: dict[str, Sequence[Difference]] = field(default_factory=dict)
 
     def show(self) -> bool:
         """Record the differences, and in a plan its conditions and gates. An error does not hide the other parts.
@@ -63,7 +65,7 @@ class RestoreRun:
                 else:
                     announce(f"compare {part.name}")
                     part.coming = self._coming
-                    differences = part.compare(self.backup)
+                    differences = self.compared[part.name] = part.compare(self.backup)
                     is_equal &= not differences
                     self._add_coming_items(differences)
                     _record_differences(part, differences, Status.WOULD_CHANGE)
@@ -97,19 +99,17 @@ class RestoreRun:
 
     def apply(self) -> None:
         """Restore the parts, and record how to undo that. Raises like `Restore.restore`."""
-        self.undo.name_earlier_state()
+        self.undo.name_earlier_state(is_applying=True)
+        self.undo.record_standing()
         try:
             failed = self._restore_all()
-        except RecordError:  # nothing more can be recorded
+        except GateRefused:  # its hint tells how to approve
+            self.undo.record_standing(has_hint=False)
             raise
-        except RunbookError:
-            self.undo.name_standing()
-            raise
-        self.undo.name_way_back()
         self.undo.end()
         if failed:
-            hint = "all else is restored; follow the advice on each item above, or fix its cause and restore again"
-            raise StepFailed(f"{first(failed, 10)}: still different from the backup after the restore", hint)
+            message = f"{first(failed, 10)}: still different from the backup after the restore"
+            raise StepFailed(message).with_parts(message)  # each item has its failed step
         for part in self.parts:
             part.check_working(self.backup, {item.subject for item in self.done.get(part.name, ())})
 
@@ -119,14 +119,12 @@ class RestoreRun:
         for plan in plans.values():
             for text in plan.notes:
                 emit_note(text)
-        if any(plan.feasible for plan in plans.values()):
-            emit_note(Note.detail(f"after a failure, continue with --backup {self.backup.id}", at_once=True))
         for part in self.parts:
             # With several parts, the others have taken time since this one was planned.
             plan = plans[part] if len(plans) == 1 else self._prepare_plans([part], " again, just before its turn")[part]
             left = self._restore_part(part, plan)
             if not left or self._check_not_half_restored(part).holds:
-                self.undo.end_part(part.name)
+                self.undo.end_part(part.name, left)
             self.failed[part.name] = left
         return [item for items in self.failed.values() for item in items]
 
@@ -259,7 +257,7 @@ class RestoreRun:
             return [item.subject for item in plan.differences]
         self._announce_items(part, plan)
         if part.reports_changes:
-            self.undo.begin(part.name, [item.subject for item in plan.differences if item.subject != LEFTOVERS])
+            self.undo.begin(part.name, [item.subject for item in plan.differences if not item.is_leftover])
         else:
             self.undo.begin(part.name)
         announce(f"restore {part.name}")
@@ -272,7 +270,7 @@ class RestoreRun:
             return renewed
 
         save = partial(self.undo.save_again, part, record=self.operation.directory.name)
-        clearance = Clearance(renew, save, self.undo.report)
+        clearance = Clearance(renew, save, self.undo.report, self.undo.leave)
         try:
             with self.operation.hosts().approval.making(_list_proposed_changes(part, plan)):
                 reasons = part.restore_in_use(self.backup, plan, clearance) or {}
@@ -338,7 +336,7 @@ def _list_proposed_changes(part: RestorablePart, plan: RestorePlan) -> list[Prop
     changes = []
     for item in plan.differences:
         only_waits = item.waits and not (item.diff or item.overwrites)
-        if not (item.obstacle or only_waits or item.subject == LEFTOVERS):
+        if not (item.obstacle or only_waits or item.is_leftover):
             subject = frozenset({f"{part.name}: {item.subject}"})
             changes.append(
                 ProposedChange(item.host, item.subject, item.summary, item.diff, subject, is_in_use=part.is_in_use)

@@ -1,6 +1,5 @@
 """The methods of the notebook `restore`."""
 
-import shlex
 from collections.abc import Sequence, Set
 from contextlib import ExitStack
 from dataclasses import replace
@@ -28,7 +27,8 @@ from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.restore_run import RestoreRun
 from runbook.operations.backup.saving import applicable, warn_of_damage
 from runbook.operations.backup.selection import BackupSelection
-from runbook.operations.backup.undo import UNTOUCHED, NothingToUndo, Undo, interrupted
+from runbook.operations.backup.standing import UNTOUCHED
+from runbook.operations.backup.undo import NothingToUndo, RestoreCommand, Undo, interrupted
 from runbook.operations.backup.znodes.others import OtherTrees, list_saved
 from runbook.operations.operation import Operation
 from runbook.places.host_paths import HostPaths
@@ -159,7 +159,7 @@ class Restore(Operation):
         record_choice(BACKUP, self._backup.id)
         record_choice(_AGE, self._planned_age)
         if self.mode is Mode.APPLY:
-            record_standing(UNTOUCHED)
+            self._build_undo([kind.name for kind in self._kinds]).record_standing()
 
     def _find_backup(self, parts: Sequence[str]) -> Backup:
         """Return the backup to restore. Raises ParameterError, which mentions any backups that `before` excluded."""
@@ -195,7 +195,7 @@ class Restore(Operation):
         """Raise ParameterError if the backup lacks a part that was named, or has no part to restore at all."""
         lacks_named_part = bool(self._selection.named and self._absent)
         if lacks_named_part or not self._kinds:
-            hint = f"it has {', '.join(self._backup.manifest.parts) or 'no part'}"
+            hint = f"use another backup; this one has {', '.join(self._backup.manifest.parts) or 'no part'}"
             refuse("backup", f"{self._backup.id} has no {', '.join(self._absent) or 'part to restore'}", hint)
 
     def _refuse_parts_without_service(self, of_site: Set[str]) -> None:
@@ -257,7 +257,9 @@ class Restore(Operation):
                 refuse("backup", message, f"make a new plan with another backup, or with --backup {backup.id}")
             return
         if differing:
-            hint = f"name another one from `runbook backup list`, or this one anyway: --backup {backup.id}"
+            hint = (
+                f"name another one from `runbook backup list SITE`; to take this one anyway, use --backup {backup.id}"
+            )
             refuse("backup", f"the last backup is {backup.id}, and its proof failed for {', '.join(differing)}", hint)
         if "data" in parts - self._selection.named:
             self._refuse_lacking_data()
@@ -265,7 +267,10 @@ class Restore(Operation):
             attempts = interrupted(self._save_to, backup, self.site, parts)
         if attempts and attempts[0].started < backup.manifest.started and backup.manifest.site == self.site.name:
             message = f"the last backup is {backup.id}, which was made after a restore was interrupted"
-            hint = f"finish that restore with --backup {attempts[0].backup}, or take this one: --backup {backup.id}"
+            hint = (
+                f"it may have half restored data. To see how to finish that restore, use --backup {attempts[0].backup} "
+                f"--mode verify. To take the last backup anyway, use --backup {backup.id}"
+            )
             refuse("backup", message, hint)
         self._refuse_saved_loss(parts)
 
@@ -305,7 +310,7 @@ class Restore(Operation):
                 f"restore --only data --backup {other.id}, then the rest with --without data; "
                 f"or take this one anyway: --backup {manifest.id}"
             )
-            refuse("backup", f"the last backup is {manifest.id}; its data: {manifest.shortcomings['data']}", hint)
+            refuse("backup", f"the last backup, {manifest.id}, lacks data: {manifest.shortcomings['data']}", hint)
 
     @section("1", "The backup")
     def contents(self) -> Table:
@@ -359,6 +364,8 @@ class Restore(Operation):
                 self._checked = parts
             except BackupError as error:
                 warn_of_damage(self.arguments.store(), self._backup.manifest.site)
+                if self.mode is Mode.APPLY:
+                    record_standing(UNTOUCHED)  # another run with this backup would fail too
                 self._checked = error
         if isinstance(self._checked, BackupError):
             raise self._checked
@@ -397,8 +404,7 @@ class Restore(Operation):
             emit_note(Note.detail(f"{self.choices.origin} chose the backup {self._backup.id}"))
         for text in self.arguments.passed_over(self._backup, names, self._selection):
             emit_note(text)
-        kind = NothingToUndo if self.arguments.into else Undo
-        undo = kind(self._save_to, self.site, self._backup, self._selection, names, self._build_base_command())
+        undo = self._build_undo(names)
         run = RestoreRun(
             self, self._backup, parts, undo, self._list_stateful_parts(undo), [self._planned_age, *self._ages]
         )
@@ -406,56 +412,56 @@ class Restore(Operation):
             self._apply_and_conclude(run)
         elif run.show():
             Conclusion("✓ Nothing to restore: all that is selected is as in the backup.", self._heading).record()
+        if self.mode is Mode.VERIFY and (advice := undo.advise_on_earlier(run.compared)):
+            verdict = "\n".join(filter(None, [*advice.lines, advice.hint]))
+            Conclusion(verdict, self._heading, [advice.command] if advice.command else []).record()
         return self.changes()
 
+    def _build_undo(self, parts: Sequence[str]) -> Undo:
+        arguments = (self._save_to, self.site, self._backup, self._selection, parts, self._build_command())
+        if self.arguments.into:
+            return NothingToUndo(*arguments, into=self.arguments.into)
+        return Undo(*arguments)
+
     def _apply_and_conclude(self, run: RestoreRun) -> None:
-        """Restore, and record what was replaced and how to undo it, also after a failure."""
+        """Restore, and record what was replaced and how to undo it. After a failure, the standing has the latter."""
         try:
             run.apply()
         except RecordError:
             raise
         except RunbookError:
-            self._record_conclusion(run, run.undo.standing)
+            self._record_conclusion(run, [])
             raise
         if not run.done:
-            self._record_conclusion(run, ["✓ Nothing to restore."])
+            verdict = ["✓ Nothing to restore."]
         elif self.arguments.into:
-            self._record_conclusion(run, [f"✓ Restored into {self.arguments.into}. The live data is unchanged."])
+            verdict = [f"✓ Restored into {self.arguments.into}. The live data is unchanged."]
         else:
-            self._record_conclusion(run, [f"✓ Restored from backup {self._backup.id}."])
+            verdict = [f"✓ Restored from backup {self._backup.id}."]
+        order = run.undo.order
+        verdict += order.remarks
+        if order.steps:
+            what = "this" if len(order.steps) == 1 else "each of these in this order"
+            verdict.append(f"To undo it, which discards what was written since, plan {what}, then add `--mode apply`:")
+        self._record_conclusion(run, verdict, order.steps)
 
-    def _record_conclusion(self, run: RestoreRun, verdict: Sequence[str]) -> None:
+    def _record_conclusion(self, run: RestoreRun, verdict: Sequence[str], commands: Sequence[str] = ()) -> None:
         """Record the closing lines of a run: the verdict, each part's result, and the commands that undo it."""
-        commands = list(map(self._build_undo_command, run.undo.steps))
-        if commands:
-            what = "this" if len(commands) == 1 else "each of these in this order"
-            undoing = f"To undo it, which discards what was written since, plan {what}, then add `--mode apply`:"
-            verdict = [*verdict, undoing]
         lines = [*self._heading, *restored_lines(run.done, run.failed)]
         has_ended = len(run.failed) == len(run.parts)
         Conclusion("\n".join(verdict), lines, commands, covers_changes=has_ended).record()
 
-    def _build_undo_command(self, step: str) -> str:
-        """Return the command for a step of an `UndoOrder`, without the options that the site's `backups` supply."""
-        words = ["runbook", "restore", str(self.site.file)]
-        if self._save_to != self.site.backups.store and "--directory" not in shlex.split(step):
-            words += ["--directory", str(self._save_to)]
-        if list(map(Path, self.arguments.identities)) != [self.site.backups.identity]:
-            words += [word for path in self.arguments.identities for word in ("--identity", path)]
-        return f"{shlex.join(words)} --backup {step}"
-
-    def _build_base_command(self) -> str:
-        """Return the command with the stores and keys of this run, without a backup and a selection."""
-        arguments = self.arguments
-        options = [
-            ("--directory", arguments.directory),
-            *(("--identity", path) for path in arguments.identities),
-            ("--signers", arguments.signers),
-            ("--of-site", arguments.of_site),
-            ("--save-to", arguments.save_to),
-        ]
-        words = [word for option, value in options if value for word in (option, value)]
-        return shlex.join(["runbook", "restore", str(self.site.file), *words])
+    def _build_command(self) -> RestoreCommand:
+        """Return the command with the stores and keys of this run, except those that the site's `backups` supply."""
+        arguments, defaults = self.arguments, self.site.backups
+        keys = []
+        if list(map(Path, arguments.identities)) != [defaults.identity]:
+            keys = [word for path in arguments.identities for word in ("--identity", path)]
+        options = {"--signers": arguments.signers, "--of-site": arguments.of_site, "--save-to": arguments.save_to}
+        if Path(arguments.directory).expanduser() != defaults.store:
+            options = {"--directory": arguments.directory} | options
+        source = [word for option, value in options.items() if value for word in (option, value)]
+        return RestoreCommand(str(self.site.file), keys, source, defaults.store)
 
     def _list_stateful_parts(self, undo: Undo) -> list[RestorablePart]:
         """Return the parts `database` and `data`, if the site, the backup or an unfinished restore has them."""

@@ -1,6 +1,7 @@
 """The methods of the notebooks `backup` and `prove_backup`."""
 
 import os
+import shlex
 import time
 from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
@@ -11,6 +12,7 @@ import pandas as pd
 from pydantic import StrictBool
 
 from runbook._util.wording import first, plural, size
+from runbook.engine.changing import record_standing
 from runbook.engine.checks import CheckOutcome, CheckResult, check
 from runbook.engine.choices import BACKUP, record_choice
 from runbook.engine.hosts import Hosts
@@ -47,6 +49,11 @@ from runbook.views.tables import Table
 
 FATAL = (RecordError, LockHeld, LockUnavailable)
 """Errors of the run itself, after which no further part is tried."""
+_AGAIN = "Make a new backup."
+_UNPROVED = {
+    ProofResult.DIFFERS: "the part {} cannot be restored as it was saved",
+    ProofResult.NOT_TRIED: "the proof of {} could not be tried",
+}
 
 Saver = Callable[[BackupWriter], dict[str, Any]]
 
@@ -204,6 +211,8 @@ class BackUp(Operation):
             part.companions = self._chosen
         if self.mode is Mode.PLAN:
             return self._preview(parts)
+        again = self._build_command()
+        record_standing("This run has made no backup. No earlier backup was changed.", hint=_AGAIN, command=again)
         is_new = not os.path.lexists(self._root / MARKER)
         store = Store.create(self._root)
         if is_new:
@@ -212,6 +221,10 @@ class BackUp(Operation):
             self._record_lost_store(store)
             writer.uncovered += [conclusions.UNSELECTED + name for name in self._present if name not in self._chosen]
             backup = save_parts(writer, self.site, {part.name: part.save for part in parts}, self.directory.name)
+            if backup.manifest.complete:
+                record_standing(f"Backup {backup.id} is complete.")
+            else:
+                record_standing(*conclusions.describe_partial(backup.manifest), hint=_AGAIN, command=again)
             alarms = self._update_loss_ledger(store)
         warn_of_damage(store, self.site.name)
         manifest = backup.manifest
@@ -225,14 +238,25 @@ class BackUp(Operation):
         if gone := next((alarm for alarm in alarms if alarm.id == loss_findings.STORE_LOST), None):
             raise BackupError(f"{gone.cause}: {gone.evidence}; {backup.id} is in a new store", gone.hint)
         if not manifest.complete:
-            whole = [name for name in manifest.parts if name not in manifest.shortcomings]
-            message = f"backup {backup.id} is partial in {', '.join(manifest.shortcomings)}"
-            hint = "what was saved can be restored; fix the causes and back up again"
-            raise BackupError(f"{message}; whole: {', '.join(whole) or 'no part'}", hint)
+            message = f"backup {backup.id} is partial: it lacks all or some of {', '.join(manifest.shortcomings)}"
+            raise BackupError(message).with_parts(message)  # the failed steps have the causes
         self.store("backup", lambda: backup.id)
         sizes = f"{size(manifest.size)}, of which {size(writer.new_bytes)} are new"
         emit_note(Note.detail(f"backup {backup.id} is complete: {sizes}"))
         return self.changes()
+
+    def _build_command(self) -> str:
+        """Return the command that repeats this backup, without the options that the site's `backups` supply."""
+        arguments, defaults = self.arguments, self.site.backups
+        words = ["runbook", "backup", str(self.site.file)]
+        if self._root != defaults.store:
+            words += ["--directory", arguments.directory]
+        if arguments.recipients != defaults.recipients:
+            words += [word for key in arguments.recipients for word in ("--recipient", key)]
+        lists = {"--only": arguments.only, "--without": arguments.without, "--data": arguments.data}
+        words += [word for option, names in lists.items() if names for word in (option, ",".join(names))]
+        flags = {"--unencrypted": arguments.unencrypted, "--lock-tables": arguments.lock_tables}
+        return shlex.join([*words, *(flag for flag, is_set in flags.items() if is_set)])
 
     def _preview(self, parts: Sequence[Part]) -> Table:
         """Record what each part would save. Return the fate of each place with data, or without that part, the rows."""
@@ -293,7 +317,7 @@ class BackUp(Operation):
         for text in store.passed_over(backup, self._chosen):
             emit_note(text)
         if partial := [name for name in self._chosen if name in backup.manifest.shortcomings]:
-            text = f"{backup.id} is partial in {', '.join(partial)}"
+            text = f"{backup.id} is partial: it lacks all or some of {', '.join(partial)}"
             return CheckOutcome(False, text, hint="make a new backup", final=True)
         if backup.manifest.recipients != self._recipients.keys:
             return CheckOutcome(False, f"{backup.id} is not encrypted as asked", hint="make a new backup", final=True)
@@ -305,6 +329,12 @@ class BackUp(Operation):
         table = pd.DataFrame(faults.items(), columns=["file", "fault"]) if faults else None
         warn_of_damage(store, self.site.name)
         return CheckOutcome(not faults, text, table, "make a new backup", final=True)
+
+
+def _advise_on_proof(results: Mapping[str, ProofResult]) -> str:
+    if ProofResult.DIFFERS in results.values():
+        return "make a new backup, and prove that one"
+    return "the backup may still be good: remove what prevented the proof, and repeat this command"
 
 
 class ProveBackup(Operation):
@@ -359,8 +389,8 @@ class ProveBackup(Operation):
             emit_note(Note.detail(f"proved: {', '.join(proved)} of {backup.id}"))
         lines = conclusions.part_lines([("✓", name, outcomes[name].text) for name in proved])
         Conclusion(f"Proved of backup {backup.id}: {', '.join(proved) or 'no part'}.", lines).record()
-        if others := [f"{name} ({result})" for name, result in results.items() if name not in proved]:
-            raise StepFailed(f"not proved: {', '.join(others)}", "fix the causes above, then repeat this command")
+        if others := [_UNPROVED[result].format(name) for name, result in results.items() if name not in proved]:
+            raise StepFailed(f"backup {backup.id} is not proved: {', and '.join(others)}", _advise_on_proof(results))
         rows = [(name, outcome.text) for name, outcome in outcomes.items()]
         return Table(pd.DataFrame(rows, columns=["part", "proof"]), backup.id)
 

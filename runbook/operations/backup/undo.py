@@ -1,7 +1,9 @@
 """Make a restore undoable: back up what it overwrites, and keep an entry in the store for each unfinished run."""
 
 import os
+import shlex
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -11,14 +13,20 @@ import pandas as pd
 from msgspec.structs import replace
 
 from runbook._util.wording import first
-from runbook.engine.changing import record_standing
 from runbook.engine.gates.request import GateRequest
 from runbook.errors import BackupError, RecordError, StoreFull
 from runbook.events import Note, emit_note
 from runbook.operations.backup.part import Difference, RestorablePart, RestorePlan
 from runbook.operations.backup.saving import save_parts
 from runbook.operations.backup.selection import BackupSelection
-from runbook.operations.backup.standing import RestoreStanding
+from runbook.operations.backup.standing import (
+    UNTOUCHED,
+    RestoreAdvice,
+    RestoreEntry,
+    RestoreStanding,
+    covers,
+    describe_interrupted,
+)
 from runbook.operations.backup.undo_order import DATABASE, SavedRun, UndoOrder
 from runbook.site import Site
 from runbook.store import Backup, BackupWriter, Recipients, Store
@@ -27,11 +35,7 @@ from runbook.store.manifest import BackupManifest
 
 RESTORE_UNSAVED = "restore-unsaved"
 """The gate before something is overwritten of which no copy could be made."""
-UNTOUCHED = "this run has changed nothing, so do not undo it; to start again, repeat its command"
-_NO_WAY_BACK = "do not undo this run: it has overwritten nothing that it saved"
 _SAVE_TO = "name a directory on another disk with --save-to"
-_MOST_NAMED = 200
-"""The number of items in a line of the output. The entry in the store has all."""
 
 Plans = Mapping[RestorablePart, RestorePlan]
 
@@ -53,11 +57,32 @@ def _list_unfinished(root: Path, backup: Backup, site: Site) -> list[tuple[Path,
     return sorted(entries, key=lambda pair: pair[1].started)
 
 
+@dataclass(frozen=True)
+class RestoreCommand:
+    """The beginning of a `runbook restore` that a run advises.
+
+    keys, source: the options that every command needs, and those for the backup of this run. `store` needs no option.
+    """
+
+    site: str = "SITE"
+    keys: Sequence[str] = ()
+    source: Sequence[str] = ()
+    store: Path | None = None
+
+    def __str__(self) -> str:
+        return shlex.join(["runbook", "restore", self.site, *self.source, *self.keys])
+
+    def build_for_undoing(self, root: Path) -> str:
+        """Return the command for the undo backups in the store at `root`."""
+        is_default = self.store is not None and root == self.store.resolve()
+        directory = [] if is_default else ["--directory", str(root)]
+        return shlex.join(["runbook", "restore", self.site, *directory, *self.keys])
+
+
 class Undo:
     """Saves what one restore of `backup` overwrites in the store at `root`, and tracks its progress in case it dies.
 
-    `command` restores from the same store with the same keys, for hints. Once the run has ended, `steps` has those of
-    its `UndoOrder`, unless a comparison must come first, and `standing` what an error has left.
+    After each step, it records the run's standing: the state, the way back, and the next action.
     """
 
     def __init__(
@@ -67,77 +92,74 @@ class Undo:
         backup: Backup,
         selection: BackupSelection,
         parts: Collection[str],
-        command: str = "runbook restore SITE",
+        command: RestoreCommand | None = None,
     ) -> None:
-        self.steps: Sequence[str] = ()
-        self.standing: Sequence[str] = ()
         self._root = root
         self._site = site
         self._backup = backup
         self._selection = selection
         self._parts = {part: selection.within.get(part, ()) for part in parts}
-        self._command = f"{command} --backup {backup.id}"
+        self._command = command or RestoreCommand()
         noted = _list_unfinished(root, backup, site)
         self._earlier = [SavedRun.read(place, attempt) for place, attempt in noted if attempt.parts.keys() & set(parts)]
-        self._attempt = RestoreAttempt(site.name, backup.id, datetime.now(UTC), {}, format=FORMAT)
-        self._announced: list[str] = []  # the way back, as it was last noted
+        self._attempt = RestoreAttempt(
+            site.name, backup.id, datetime.now(UTC), {}, format=FORMAT, selected=self._parts, cleanup=()
+        )
+        self._failed: dict[str, Sequence[str]] = {}
         self._tried: set[tuple[str, str, str, str]] = set()
         self._unsaved: dict[str, dict[str, str]] = {}  # by part, the reason for each item
         self._copied: dict[str, BackupManifest] = {}
         self._unwritable: dict[Path, str] = {}  # the reason for each store
         self._full: dict[str, StoreFull] = {}  # by part, if its last copy found no room
 
-    def name_earlier_state(self) -> None:
-        """Emit a warning for each earlier interrupted run: what it has changed, and where its copies are."""
+    def name_earlier_state(self, *, is_applying: bool = False) -> None:
+        """Emit a note on each earlier interrupted run. An apply shows it before its gates, but not at its end."""
         for run in self._earlier:
-            attempt = run.attempt
-            standing = RestoreStanding(attempt, attempt.path(Store(run.root)), attempt.parts, self._command)
-            texts = [f"the restore of {attempt.backup}, begun at {attempt.started:%Y-%m-%d %H:%M} UTC, was interrupted"]
-            texts += standing.changes(10, "that run")
-            if steps := UndoOrder([run], BackupSelection(), attempt.parts).steps:
-                texts.append(f"what it overwrote is saved as {', and '.join(steps)}")
-            emit_note(Note.warning("; ".join(texts)))
+            if run.attempt.open_parts:
+                text = " ".join(describe_interrupted(run.attempt))
+                emit_note(Note.detail(text, at_once=True) if is_applying else Note.warning(text))
 
-    def name_way_back(self) -> None:
-        """Emit the notes on how to undo this run, unless they are unchanged. Set `steps` if no table is in doubt."""
-        order = self._build_undo_order(self._attempt)
-        lines = order.lines()
-        if not order.doubtful:
-            self.steps = order.steps
-        if lines == self._announced:
-            return
-        for line in lines or [
-            Note.warning(f"do not undo with {', '.join(self._attempt.saved)}: nothing in it was overwritten")
-        ]:
-            emit_note(line)
+    def advise_on_earlier(self, differences: Mapping[str, Sequence[Difference]]) -> RestoreAdvice | None:
+        """Return how to go on with an interrupted restore, given this run's comparison. None if there is none."""
+        if not any(run.attempt.open_parts for run in self._earlier):
+            return None
+        *earlier, last = self._earlier
+        standing = RestoreStanding(_locate(last), str(self._command), list(map(_locate, earlier)), subject="that run")
+        attempt = last.attempt
+        if attempt.backup != self._backup.id:
+            advice = standing.advise()
+            return RestoreAdvice(
+                [f"The unfinished restore is that of backup {attempt.backup}."], advice.hint, advice.command
+            )
+        advice = standing.advise_after({part: self._parts[part] for part in differences}, differences)
+        runs = [run for run in self._earlier if self._is_continuation_of(run.attempt)]
+        order = UndoOrder(runs, BackupSelection.of(attempt.wanted), attempt.wanted, self._command.build_for_undoing)
+        way_back = order.describe(is_compared=DATABASE in differences)
+        return RestoreAdvice([*advice.lines, *way_back], advice.hint, advice.command)
 
-    def name_standing(self) -> None:
-        """After an error, emit notes on what was changed and what to do next, and store them in `standing`."""
-        if self._attempt.parts:
-            self.standing = self._describe_standing()
-            for line in self.standing:
-                emit_note(Note.detail(line))
-        if self._attempt.parts or self._announced:
-            self.name_way_back()
-
-    def _describe_standing(self) -> list[str]:
-        """Return the lines on what this run has changed so far, and on what to do next."""
-        follows_changes = any(run.attempt.has_changed(DATABASE) for run in self._earlier)
-        path = self._attempt.path(Store(self._root))
-        standing = RestoreStanding(self._attempt, path, self._parts, self._command, follows_changes)
-        return [*standing.changes(_MOST_NAMED), *standing.hints()]
-
-    def _record_standing(self) -> None:
-        """Once a part has begun, put what was changed and how to undo it into the record's journal."""
-        if self._attempt.parts:
-            way_back = list(map(str, self._build_undo_order(self._attempt).lines())) or [_NO_WAY_BACK]
-            record_standing(*self._describe_standing(), *way_back)
-
-    def _build_undo_order(self, attempt: RestoreAttempt) -> UndoOrder:
-        """Return the order that undoes `attempt`, and the interrupted runs that it continues."""
+    @property
+    def order(self) -> UndoOrder:
+        """The order that undoes this run, and the interrupted runs that it continues."""
+        attempt = self._attempt
         own = SavedRun(self._root.resolve(), attempt, [self._copied[name] for name in attempt.saved])
         continued = [run for run in self._earlier if self._is_continuation_of(run.attempt)]
-        return UndoOrder([*continued, own], self._selection, self._parts)
+        return UndoOrder([*continued, own], self._selection, self._parts, self._command.build_for_undoing)
+
+    def record_standing(self, *, has_hint: bool = True) -> None:
+        """Record the state, the way back and the next action. Without `has_hint`, an error names that action."""
+        advice = self._advise()
+        if not has_hint:
+            advice = RestoreAdvice(advice.lines)
+        advice.record()
+
+    def _advise(self) -> RestoreAdvice:
+        advice = self._build_standing().advise()
+        way_back = self.order.describe() if self._attempt.parts else []
+        return RestoreAdvice([*advice.lines, *way_back], advice.hint, advice.command)
+
+    def _build_standing(self) -> RestoreStanding:
+        own = RestoreEntry(self._attempt, self._attempt.path(Store(self._root.resolve())))
+        return RestoreStanding(own, str(self._command), list(map(_locate, self._earlier)), self._failed)
 
     def _is_continuation_of(self, earlier: RestoreAttempt) -> bool:
         """Return whether undoing this run also undoes an interrupted one.
@@ -215,30 +237,15 @@ class Undo:
         self._add_copy(saved, [part])
 
     def _add_copy(self, saved: Backup, parts: Collection[RestorablePart]) -> None:
-        """Add a copy to this run's entry in place of those that it supersedes, and emit where it is.
-
-        After an interrupted run, the undo order depends on what this run changes, so it is emitted only at the end.
-        """
+        """Add a copy to this run's entry in place of those that it supersedes, and emit where it is."""
         whole = (part for part in parts if part.name not in saved.manifest.failures)
         superseded = {part.name for part in whole if part.accumulates_copies}
         kept = [name for name in self._attempt.saved if not self._copied[name].parts.keys() <= superseded]
-        if outdated := [name for name in self._attempt.saved if name not in kept]:
-            emit_note(
-                Note.detail(
-                    f"do not undo with {', '.join(outdated)}: {saved.id} is a later copy, and takes its place",
-                    at_once=True,
-                )
-            )
         self._copied[saved.id] = saved.manifest
         self._attempt = replace(self._attempt, saved=(*kept, saved.id))
         if self._attempt.parts:
             self._keep_before_change()
-        if self._earlier:
-            emit_note(Note.detail(f"what this run overwrites is saved in {self._root} as {saved.id}", at_once=True))
-            return
-        self._announced = self._build_undo_order(replace(self._attempt, parts=self._parts, items=None)).lines()
-        text = "; ".join([f"what is overwritten is saved in {self._root}", *self._announced])
-        emit_note(Note.detail(text, at_once=True))
+        emit_note(Note.detail(f"what this run overwrites is saved in {self._root} as {saved.id}"))
 
     def begin(self, part: str, unchanged: Collection[str] | None = None) -> None:
         """Store in this run's entry that a part is being changed. `unchanged`: its items, if it calls `report`."""
@@ -255,7 +262,13 @@ class Undo:
             self._keep_before_change()
         else:
             self._write_entry(self._root, self._attempt)
-            self._record_standing()
+            self.record_standing()
+
+    def leave(self, statements: Sequence[str]) -> None:
+        """Store the SQL statements that remove this run's working data in its entry."""
+        self._attempt = replace(self._attempt, cleanup=tuple(statements))
+        self._write_entry(self._root, self._attempt)
+        self.record_standing()
 
     def _keep_before_change(self) -> None:
         """Write this run's entry to the store, and record its standing, before a change.
@@ -267,19 +280,29 @@ class Undo:
         if self._root in self._unwritable and os.path.exists(path):
             message = f"{path} cannot be written, so the restore stops before its next change"
             raise BackupError(f"{message}: {self._unwritable[self._root]}", f"make room there, or {_SAVE_TO}")
-        self._record_standing()
+        self.record_standing()
 
-    def end_part(self, part: str) -> None:
-        """Mark a part as ended in this run's entry, and in those of earlier runs whose selection this run covers."""
+    def end_part(self, part: str, failed: Sequence[str] = ()) -> None:
+        """Mark a part as ended in this run's entry, and in those of earlier runs whose selection this run covers.
+
+        `failed`: its items that still differ. An earlier run that stays open learns which of its doubts are settled.
+        """
+        self._failed[part] = failed
         self._attempt = replace(self._attempt, ended=(*self._attempt.ended, part))
         for root, attempt in _list_unfinished(self._root, self._backup, self._site):
-            if (
-                part in attempt.parts
-                and part not in attempt.ended
-                and self._covers_selection(part, attempt.parts[part])
-            ):
+            if part not in attempt.open_parts:
+                continue
+            if covers(self._parts[part], attempt.parts[part]):
                 self._write_entry(root, replace(attempt, ended=(*attempt.ended, part)))
-        self._record_standing()
+            elif part == DATABASE and attempt.backup == self._backup.id and attempt.items:
+                self._write_entry(root, replace(attempt, items=attempt.items | self._settle_doubts(attempt)))
+        self.record_standing()
+
+    def _settle_doubts(self, earlier: RestoreAttempt) -> dict[str, ItemChange]:
+        """Return this run's change of each item that an earlier run may have changed, and that is now restored."""
+        changes = self._attempt.items or {}
+        doubtful = (item for item in earlier.list_items(ItemChange.UNKNOWN) if item in changes)
+        return {item: changes[item] for item in doubtful if changes[item] is not ItemChange.UNCHANGED}
 
     def end(self) -> None:
         """Remove the parts that this run has ended from the store's entries, and clear those with no open part."""
@@ -288,12 +311,19 @@ class Undo:
             if done or attempt.backup == self._backup.id:
                 left = {part: names for part, names in attempt.parts.items() if part not in done}
                 self._write_entry(root, replace(attempt, parts=left if left.keys() - attempt.ended else {}))
+        self._warn_of_unfinished()
+        if not (self._attempt.open_parts or any(self._failed.values())):
+            lines = ["All that was selected is restored.", *self.order.describe()]
+            hint = "Do not restore again, which would discard what was written since. Look at the cluster's state."
+            RestoreAdvice(lines, hint, shlex.join(["runbook", "status", self._command.site])).record()
 
-    def _covers_selection(self, part: str, names: Collection[str]) -> bool:
-        """Return whether this run restores all of a part, or at least an earlier run's `names` (empty: all)."""
-        if part not in self._selection.within:
-            return True
-        return bool(names) and set(names) <= set(self._selection.within[part])
+    def _warn_of_unfinished(self) -> None:
+        """Emit a warning for each earlier run that this one has not finished, with the way to go on."""
+        earlier = {run.attempt.started for run in self._earlier}
+        for root, attempt in _list_unfinished(self._root, self._backup, self._site):
+            if attempt.started in earlier and attempt.open_parts and not any(self._failed.values()):
+                standing = RestoreStanding(RestoreEntry(attempt, attempt.path(Store(root))), str(self._command))
+                emit_note(Note.warning(f"{describe_interrupted(attempt)[0]} {standing.advise().instruction}"))
 
     def _list_untried_items(self, part: RestorablePart, plan: RestorePlan) -> list[Difference]:
         return [item for item in _list_overwritten(plan) if _build_item_key(part, item) not in self._tried]
@@ -332,26 +362,39 @@ class Undo:
 
 
 class NothingToUndo(Undo):
-    """For a restore beside the live data. It leaves nothing half restored, and finishes no interrupted restore."""
+    """For a restore beside the live data, `into` a new place. It finishes no interrupted restore.
 
-    def name_earlier_state(self) -> None:
-        """Do nothing: this run continues no other."""
+    The store gets no entry, so apps may start however this ends.
+    """
 
-    def name_way_back(self) -> None:
-        """Do nothing: nothing is overwritten."""
+    def __init__(self, *arguments: Any, into: str) -> None:
+        super().__init__(*arguments)
+        self._earlier = []
+        self._into = into
+        self._has_begun = False
+
+    def _advise(self) -> RestoreAdvice:
+        command = f"{self._command} --backup {self._backup.id} {self._selection.options} --into"
+        if not self._has_begun:
+            return RestoreAdvice([UNTOUCHED], "Plan the restore again.", f"{command} {shlex.quote(self._into)}")
+        lines = ["The live data is unchanged.", f"The copy {self._into} may be incomplete. If it exists, remove it."]
+        other = shlex.quote(f"{self._into.rstrip('/')}_2")
+        return RestoreAdvice(lines, "Plan the restore again, under a new name.", f"{command} {other}")
 
     def begin(self, part: str, unchanged: Collection[str] | None = None) -> None:
-        """Record only that the copy may be incomplete. The store gets no entry, so apps may start however this ends."""
-        record_standing(
-            f"{part}: the live content is not changed; the copy beside it may be incomplete",
-            "to start again, repeat the command with another name after --into",
-        )
+        """Record only that the copy may be incomplete."""
+        self._has_begun = True
+        self.record_standing()
 
-    def end_part(self, part: str) -> None:
+    def end_part(self, part: str, failed: Sequence[str] = ()) -> None:
         """Do nothing: what an earlier run has left half restored stays so."""
 
     def end(self) -> None:
         """Do nothing: the entries of earlier runs stay."""
+
+
+def _locate(run: SavedRun) -> RestoreEntry:
+    return RestoreEntry(run.attempt, run.attempt.path(Store(run.root)))
 
 
 def _list_overwritten(plan: RestorePlan) -> list[Difference]:

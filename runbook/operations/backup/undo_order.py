@@ -5,13 +5,13 @@ undone from the last to the first. For MySQL this ends at a run of whose tables 
 """
 
 import shlex
-from collections.abc import Collection, Sequence, Set
+from collections.abc import Callable, Collection, Iterator, Sequence, Set
 from dataclasses import dataclass, replace
+from itertools import groupby
 from pathlib import Path
 
 from runbook._util.wording import first
 from runbook.errors import BackupError
-from runbook.events import Note
 from runbook.operations.backup.selection import BackupSelection
 from runbook.store import Store
 from runbook.store.attempts import ItemChange, RestoreAttempt
@@ -71,10 +71,18 @@ class SavedRun:
 class UndoOrder:
     """The steps that undo the last of `runs`, and the earlier runs as far as its selection covers them.
 
-    steps: each a backup's name, with the options of its restore. remarks: what the steps do not bring back.
+    steps: the commands that plan it, in their order. remarks: sentences on what they do not bring back.
+    `command` returns `runbook restore` with the options for the store at a path.
     """
 
-    def __init__(self, runs: Sequence[SavedRun], selection: BackupSelection, parts: Collection[str]) -> None:
+    def __init__(
+        self,
+        runs: Sequence[SavedRun],
+        selection: BackupSelection,
+        parts: Collection[str],
+        command: Callable[[Path], str],
+    ) -> None:
+        self._command = command
         self._runs = runs
         self._selection = selection
         self._parts = parts
@@ -89,22 +97,24 @@ class UndoOrder:
     @property
     def doubtful(self) -> list[str]:
         """The tables of which it is unknown whether the last run has replaced them."""
-        items = self._runs[-1].attempt.items or {}
-        return tables([item for item, change in items.items() if change is ItemChange.UNKNOWN])
+        return tables(self._runs[-1].attempt.list_items(ItemChange.UNKNOWN))
 
-    def lines(self) -> list[str]:
-        """Return the steps and remarks as notes for the operator; only the remarks if there is no step."""
+    def describe(self, *, is_compared: bool = False) -> list[str]:
+        """Return sentences on how to undo the runs. While a table is in doubt, a comparison must come first."""
         if not self.steps:
             return self.remarks
-        order = ", then ".join(self.steps)
+        loss = "what was written since"
         if doubtful := self.doubtful:
-            warning = f"compare before any undoing: it discards newer rows of {first(doubtful, 10)}, replaced or not"
-            return [Note.warning(f"{warning}; the earlier state is in the backup {order}"), *self.remarks]
-        return [Note.detail(f"to undo this, restore the backup {order}", at_once=True), *self.remarks]
+            if not is_compared:
+                copies = [copy.id for run in self._runs for copy in run.copies]
+                return [f"The earlier state is saved in the backup {', '.join(copies)}."]
+            loss = f"the newer rows of {first(doubtful, 10)}, even if they were not replaced"
+        commands = ", then ".join(f"`{step}`" for step in self.steps)
+        return [f"If you want to undo the restore, plan {commands}. Undoing discards {loss}.", *self.remarks]
 
     def _add_run(self, run: SavedRun) -> None:
         """Append the steps and remarks that undo one run, and update the tables that earlier runs must skip."""
-        self.remarks += [Note.warning(f"{name}, which an interrupted run made, cannot be read") for name in run.lost]
+        self.remarks += [f"The undo backup {name} of an interrupted run cannot be read." for name in run.lost]
         items = self._select_database_items(run)
         for copy in run.copies:
             selection = BackupSelection()
@@ -114,15 +124,16 @@ class UndoOrder:
             selection = replace(selection, parts=(*selection.parts, *others))
             is_all = set(selection.parts) == copy.parts.keys()
             if is_all and "znodes" not in copy.parts:  # those are restored only by name
-                self.steps.append(self._name_copy(run, copy))
+                self.steps.append(self._build_command(run, copy))
             elif selection.named:
-                self.steps.append(f"{self._name_copy(run, copy)} {selection.options}")
+                self.steps.append(f"{self._build_command(run, copy)} {selection.options}")
         if run.dump and (left := tables((run.changed & run.held) - items)):
+            beside = ", then ".join(
+                f"`{self._build_command(run, run.dump)} {options}`" for options in _list_beside(left)
+            )
             self.remarks.append(
-                Note.warning(
-                    f"undoing leaves {first(left, 10)} as an interrupted run left them; to get the earlier rows "
-                    f"beside them, restore with --backup {self._name_copy(run, run.dump)} --tables NAMES --into NAME"
-                )
+                f"Undoing does not bring back the rows that an interrupted run replaced in {first(left, 10)}. "
+                f"To load those beside the live ones, plan {beside}."
             )
         self._newer |= _filter_tables(run.held)
         self._missing -= run.held & items
@@ -151,10 +162,14 @@ class UndoOrder:
         then, now = run.attempt.parts[part], self._selection.within.get(part)
         return not then or not now or not set(then).isdisjoint(now)
 
-    def _name_copy(self, run: SavedRun, copy: BackupManifest) -> str:
-        if run.root == self._runs[-1].root:
-            return copy.id
-        return shlex.join([copy.id, "--directory", str(run.root)])
+    def _build_command(self, run: SavedRun, copy: BackupManifest) -> str:
+        return f"{self._command(run.root)} --backup {copy.id}"
+
+
+def _list_beside(paths: Sequence[str]) -> Iterator[str]:
+    """Yield, for each database of these sorted tables, the options that load them into a new one."""
+    for database, group in groupby(paths, lambda path: path.partition(".")[0]):
+        yield shlex.join(["--tables", ",".join(group), "--into", f"{database}_before"])
 
 
 def tables(items: Collection[str]) -> list[str]:

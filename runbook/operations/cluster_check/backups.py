@@ -20,7 +20,7 @@ from runbook.operations.backup.parts import PARTS
 from runbook.operations.backup.selection import BackupSelection
 from runbook.operations.backup.software.coverage import rebuildable
 from runbook.operations.backup.software.part import SoftwarePart
-from runbook.operations.backup.standing import RestoreStanding
+from runbook.operations.backup.standing import RestoreEntry, RestoreStanding
 from runbook.store import Backup, Store, choosing
 from runbook.store.attempts import unfinished_restores
 from runbook.store.damage import StoreDamage
@@ -104,13 +104,16 @@ def _report_unfinished_restores(store: Store, site: str) -> Iterator[Finding]:
             id="backup.restore-unfinished",
         )
         return
-    own = [attempt for attempt in attempts if attempt.site == site]
-    is_changed = any(attempt.has_changed("database") for attempt in own)
-    for attempt in own:
-        command = f"runbook restore SITE --backup {attempt.backup}"
-        standing = RestoreStanding(attempt, attempt.path(store), attempt.parts, command, is_changed)
-        evidence = "; ".join([f"begun {attempt.started:%Y-%m-%d %H:%M} UTC", *standing.changes(5)])
-        hint = f"unless it still runs: {'; '.join(standing.hints())}"
+    entries = [RestoreEntry(attempt, attempt.path(store)) for attempt in attempts if attempt.site == site]
+    if not entries:
+        return
+    *earlier, last = entries
+    advice = RestoreStanding(last, "runbook restore SITE", earlier, subject="it").advise()
+    hint = f"If the restore is still running, wait for its end. {advice.instruction}"
+    for entry in entries:
+        attempt = entry.attempt
+        lines = advice.lines if entry is last else ["A later restore has not finished either."]
+        evidence = " ".join([f"It began at {attempt.started:%Y-%m-%d %H:%M} UTC.", *lines])
         cause = "a restore has not finished"
         finding = Finding("", cause, evidence, hint, Severity.WARNING, id="backup.restore-unfinished")
         yield replace(finding, items=(f"{attempt.backup} at {attempt.started.isoformat()}",))

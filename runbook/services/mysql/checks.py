@@ -39,6 +39,10 @@ from runbook.steps.container_drift import DockerDefaults, unrequested
 from runbook.steps.container_host import read_default_ulimits
 from runbook.views.cells import NO_COUNT, TIME, Cell, time_cell
 
+COMPARE_FIRST = (
+    "do not restore again yet, which would discard the rows written since. "
+    "Run `runbook restore SITE --only database --mode verify`, which tells you how to finish the restore"
+)
 SYSTEM = "mysql"
 """The server's own database, whose tables the 2016 guide shows."""
 
@@ -234,8 +238,7 @@ def agreement(site: Site, clients: Sequence[ClientAnswer]) -> CheckOutcome:
     catalogs = [(client, client.answer) for client in clients if isinstance(client.answer, MySqlCatalog)]
     if any(UNFINISHED in catalog.databases for _, catalog in catalogs):
         text = f"MySQL is half restored: a restore has not finished the items in {UNFINISHED}.items"
-        hint = "run the same `runbook restore` with --mode verify first: a rerun discards the rows written since"
-        return CheckOutcome(False, text, table, hint, final=True)
+        return CheckOutcome(False, text, table, COMPARE_FIRST, final=True)
     if missing := [client.name for client, catalog in catalogs if database and database not in catalog.databases]:
         return CheckOutcome(
             False,

@@ -2,7 +2,7 @@
 
 import json
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
@@ -44,21 +44,29 @@ def hidden(table: SqlItem) -> SqlItem:
 
 
 @contextmanager
-def lifted(console: SqlConsole, name: str, needed: int) -> Iterator[None]:
-    """Set the server's global variable `name` to at least `needed` within the context, and reset it afterwards."""
+def lifted(
+    console: SqlConsole, name: str, needed: int, report: Callable[[Sequence[str]], None] = lambda statements: None
+) -> Iterator[None]:
+    """Set the server's global variable `name` to at least `needed` within the context, and reset it afterwards.
+
+    `report` gets the statements that reset it before it is raised, and none once it is reset.
+    """
     _reset_globals(console)
     usual = _read_global(console, name)
     if usual >= needed:
         yield
         return
+    marker = f"{STAGING}{name}_{usual}_{needed}"
+    report([f"SET GLOBAL {name} = {usual};", f"DROP DATABASE IF EXISTS {marker};"])
     try:
-        console.rows(f"CREATE DATABASE {STAGING}{name}_{usual}_{needed};\nSET GLOBAL {name} = {needed};")
+        console.rows(f"CREATE DATABASE {marker};\nSET GLOBAL {name} = {needed};")
         yield
     except BaseException:
         with suppress(RunbookError):  # the first error is the cause, and the next restore resets it too
             _reset_globals(console)
         raise
     _reset_globals(console)
+    report([])
 
 
 def _reset_globals(console: SqlConsole) -> None:

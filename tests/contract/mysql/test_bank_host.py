@@ -1,6 +1,7 @@
 """Whole commands on the host of `make soak-bank`."""
 
 import os
+import re
 import shlex
 import signal
 import subprocess
@@ -76,16 +77,18 @@ def test_a_restore_that_a_signal_ends_names_what_it_has_replaced(bank: host.Host
     sql("INSERT INTO shop.t VALUES (1)", "ALTER VIEW shop.v AS SELECT 2 AS a")
     sql("CREATE DATABASE runbook_restore_staging_old", "CREATE TABLE runbook_restore_staging_old.t (a INT)")
 
-    assert "database: no table was replaced" in interrupted(signal.SIGINT, "runbook_restore_staging_old.t")
+    assert "has replaced no table" in interrupted(signal.SIGINT, "runbook_restore_staging_old.t")
     assert sql("SELECT * FROM shop.t") == 1
 
     output = interrupted(signal.SIGTERM, "shop.v")
     assert sql("SELECT * FROM shop.t") == 0
     record = tmp_path / output.splitlines()[-1]
     for text in (output, (record / "report.html").read_text(), start("record", "show", str(record)).communicate()[0]):
-        assert "database: replaced: table shop.t" in text
-        assert "database: unknown whether changed: view shop.v" in text
+        assert "has replaced table shop.t" in text
+        assert "may have changed view shop.v" in text
 
     sql("INSERT INTO shop.t VALUES (2)")
-    command = output.partition("first compare: runbook ")[2].splitlines()[0]
-    assert "number of rows is 1, in the backup 0" in start(*shlex.split(command)).communicate()[0]
+    [command] = re.findall(r"runbook (restore .* --mode verify)", output)
+    comparison = start(*shlex.split(command)).communicate()[0]
+    assert "number of rows is 1, in the backup 0" in comparison
+    assert "Clients have written to shop.t since the restore." in comparison

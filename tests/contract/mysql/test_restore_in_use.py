@@ -1,6 +1,8 @@
 """A restore while clients use the server, on MySQL 5.7.20 and 8.4 and MariaDB, in the order of a whole run."""
 
 import re
+import shlex
+import subprocess
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -26,6 +28,7 @@ from runbook.operations.backup.database.saving import DatabaseSaver
 from runbook.operations.backup.database.staging import Staging
 from runbook.operations.backup.database.switch import TableSwitch
 from runbook.operations.backup.restore_run import RestoreRun
+from runbook.operations.backup.standing import RestoreAdvice
 from runbook.operations.backup.undo import Undo
 from runbook.services.mysql import console, locks
 from runbook.services.mysql.connections import ClientNames
@@ -35,7 +38,7 @@ from runbook.services.mysql.items import SqlItem
 from runbook.store import Backup, Store
 from tests.support.programs.mysql_bench import OPTIONS, Bench
 from tests.support.running.backup_parts import summaries
-from tests.support.samples.backups import way_back
+from tests.support.samples.backups import last_standing, options_of, way_back
 
 pytestmark = pytest.mark.timeout(600, func_only=True)  # the download has a limit of its own
 on_5_7 = pytest.mark.parametrize("flavor", ["5.7"], indirect=True)
@@ -62,7 +65,7 @@ class Bank:
     backup: Backup
     notes: list[str] = field(default_factory=list)
     asked: list[GateRequest] = field(default_factory=list)
-    standing: Sequence[str] = ()
+    standings: list[dict[str, Any]] = field(default_factory=list)
 
     def sql(self, *statements: str) -> list[tuple[Any, ...]]:
         return self.bench.sql("USE bank", *statements)
@@ -80,7 +83,7 @@ class Bank:
             if event["event"] == "note":
                 self.notes.append(event["text"])
             elif event["event"] == "standing":
-                self.standing = event["lines"]
+                self.standings.append(event)
 
         bench, backup, part = self.bench, backup or self.backup, self.bench.part(**selection)
         operation: Any = SimpleNamespace(
@@ -94,10 +97,31 @@ class Bank:
             unsubscribe()
 
     def undo(self) -> None:
-        """Follow the last note on undoing."""
-        for step in way_back("\n".join(self.notes)):
-            backup = Store.open(self.bench.store).backup(step.pop("backup"))
-            self.restore(backup, **{option: tuple(names.split(",")) for option, names in step.items()})
+        """Follow the last sentence on undoing."""
+        for step in way_back(self.standings):
+            self.follow(step)
+
+    def follow(self, options: dict[str, str]) -> None:
+        """Apply a restore with the options of an advised command."""
+        backup = Store.open(self.bench.store).backup(options.pop("backup"))
+        names = {name: tuple(options[name].split(",")) for name in ("tables", "databases") if name in options}
+        self.restore(backup, **names)
+
+    def compare(self) -> RestoreAdvice | None:
+        """Return the advice of `--mode verify`."""
+        part = self.bench.part()
+        undo = Undo(self.bench.store, self.bench.hosts.site, self.backup, part.selection, ["database"])
+        return undo.advise_on_earlier({"database": part.compare(self.backup)})
+
+    def clean(self, sentence: str) -> None:
+        """Run the statements and the command that a sentence quotes."""
+        statements, command = re.findall(r"`(.*?)`", sentence)
+        self.sql(*filter(None, statements.split(";")))
+        subprocess.run(shlex.split(command), check=True)
+
+    @property
+    def standing(self) -> str:
+        return last_standing(self.standings)
 
     def interrupt(self, kind: type, method: str, **selection: Any) -> str:
         """Press Ctrl-C before a method of a restore. Return what the rollout then prints."""
@@ -109,7 +133,7 @@ class Bank:
             before(patch, kind, method, press)
             with pytest.raises(KeyboardInterrupt):
                 self.restore(**selection)
-        return "\n".join(self.standing)
+        return self.standing
 
     def noted(self, words: str) -> str:
         return "\n".join(note for note in self.notes if words in note)
@@ -245,8 +269,9 @@ def test_equal_table_goes_back_with_its_siblings_if_it_changes_during_the_load(
         ["bank.customers"],
         ["bank.customers", "bank.ledger"],
     ]
-    outdated, *_ = re.findall(r"restore the backup (\S+)", bank.noted("to undo this"))
-    assert bank.noted(f"do not undo with {outdated}")
+    *outdated, latest = re.findall(r" as (\S+)", bank.noted("overwrites is saved"))
+    assert outdated
+    assert [step["backup"] for step in way_back(bank.standings)] == [latest]
     bank.undo()
     assert bank.values("SELECT name FROM customers") == {"oops", "Bob"}
     assert bank.values("SELECT amount FROM ledger") == {100, 50}
@@ -344,11 +369,51 @@ def test_nothing_is_switched_after_the_locks_are_lost(
         bank.restore()
     assert bank.values("SELECT amount FROM ledger") == {100, 50, 3}
     assert bank.bench.databases() == ["bank"]
-    assert bank.noted("database: no table was replaced")
-    assert bank.notes[-1].startswith("do not undo with")
+    assert "has replaced no table" in bank.standing
+    assert "undo" not in bank.standing
 
 
 LEDGER = "SELECT amount FROM ledger"
+
+
+@on_5_7
+def test_the_advised_statements_give_up_a_restore_that_was_killed_during_the_load(
+    bank: Bank, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    bank.sql("INSERT INTO ledger VALUES (1)", "SET GLOBAL max_allowed_packet = 1048576")
+    with monkeypatch.context() as patch:  # a run that is killed tidies nothing up
+        patch.setattr(leftovers, "_reset_globals", lambda console: None)
+        patch.setattr(DatabaseRestore, "_drop_staging", lambda restore: None)
+        [sentence] = re.findall("If you want to give up.*", bank.interrupt(SavedDatabase, "rows"))
+    assert len(bank.bench.databases()) > 1
+    bank.clean(sentence)
+    assert (bank.bench.databases(), bank.values("SELECT @@GLOBAL.max_allowed_packet")) == (["bank"], {1048576})
+    assert (bank.compare(), bank.values(LEDGER)) == (None, {100, 1})
+
+
+@on_5_7
+def test_the_comparison_finishes_a_restore_without_discarding_newer_rows(bank: Bank) -> None:
+    bank.sql("INSERT INTO ledger VALUES (1)", "CREATE VIEW later AS SELECT 1")
+    bank.interrupt(DatabaseRestore, "_create_accounts")
+    bank.sql("INSERT INTO ledger VALUES (2)", "INSERT INTO customers (name) VALUES ('Bob')")
+    advice = bank.compare()
+    assert advice is not None
+    assert "Clients have written to bank.customers, bank.ledger since the restore." in advice.lines
+    bank.clean(advice.hint)
+    assert (bank.compare(), bank.bench.databases(), bank.values(LEDGER)) == (None, ["bank"], {100, 2})
+
+
+@on_5_7
+def test_the_comparison_selects_only_the_view_that_is_left(bank: Bank) -> None:
+    bank.sql("CREATE VIEW total AS SELECT SUM(amount) FROM ledger")
+    bank.backup = bank.bench.save()
+    bank.sql("INSERT INTO ledger VALUES (1)", "DROP VIEW total")
+    bank.interrupt(DatabaseRestore, "_create_accounts")
+    bank.sql("INSERT INTO ledger VALUES (2)")
+    advice = bank.compare()
+    assert advice is not None
+    bank.follow(options_of(advice.command))
+    assert bank.values("SELECT * FROM total") == {102}
 
 
 @pytest.mark.long(part="servers")
@@ -356,12 +421,12 @@ def test_undoing_a_third_run_keeps_all_commits_if_the_first_two_replaced_nothing
     """The second one cannot know that."""
     bank.sql("INSERT INTO ledger VALUES (1)")
     output = bank.interrupt(Staging, "_stage_table")
-    assert "database: no table was replaced" in output
-    assert "to undo this" not in output
+    assert "has replaced no table" in output
+    assert "to undo" not in output
     bank.sql("INSERT INTO ledger VALUES (2)")
     output = bank.interrupt(TableSwitch, "run")
-    assert "database: unknown whether changed: table bank.ledger" in output
-    assert "to undo this" not in output
+    assert "may have changed table bank.ledger" in output
+    assert "to undo" not in output
     bank.sql("INSERT INTO ledger VALUES (3)")
     bank.restore()
     assert bank.values(LEDGER) == {100}
@@ -373,10 +438,10 @@ def test_undoing_a_third_run_keeps_all_commits_if_the_first_two_replaced_nothing
 def test_undoing_a_rerun_keeps_the_commits_to_a_table_that_the_first_run_replaced(bank: Bank) -> None:
     bank.sql("INSERT INTO ledger VALUES (1)", "CREATE TABLE later (id INT)")
     output = bank.interrupt(DatabaseRestore, "_create_accounts")
-    assert "database: replaced: table bank.ledger\ndatabase: dropped: table bank.later\n" in output
+    assert "has replaced table bank.ledger.\nIn MySQL, this run has dropped table bank.later.\n" in output
     bank.sql("INSERT INTO ledger VALUES (2)")
     bank.restore()
-    [earlier] = re.findall(r"--backup (\S+)", bank.noted("undoing leaves"))
+    [earlier] = re.findall(r"--backup (\S+) --tables bank.ledger --into bank_before", bank.standing)
     bank.undo()
     assert bank.values(LEDGER) == {100, 2}
     bank.restore(Store.open(bank.bench.store).backup(earlier))

@@ -42,7 +42,7 @@ class Ended:
     @property
     def undo(self) -> list[dict[str, str]]:
         """The arguments of the restores that it names for undoing."""
-        return way_back("\n".join(note["text"] for note in self.journal.having("note")))
+        return way_back(self.journal.having("standing"))
 
     def refused(self, hint: str) -> bool:
         """Return whether it failed in order, began no change, and printed this way on."""

@@ -2,6 +2,7 @@
 
 import re
 import shlex
+from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -38,8 +39,20 @@ def command(name: str, store: Store, *options: object, typed: str = "") -> Resul
     return CliRunner().invoke(main, ["backup", name, str(store.root), *map(str, options)], input=typed)
 
 
-def way_back(output: str) -> list[dict[str, str]]:
-    """Return the arguments of each restore that the last line on undoing names, in its order."""
-    line = re.findall(r"to undo this, restore the backup (.*)", output)[-1]
-    steps = (shlex.split(f"--backup {step}") for step in line.split(", then "))
-    return [{option[2:]: value for option, value in zip(words[::2], words[1::2], strict=True)} for words in steps]
+def last_standing(events: Iterable[Mapping[str, Any]]) -> str:
+    """Return the lines, the hint and the command of the last standing among these events."""
+    standing = [event for event in events if event["event"] == "standing"][-1]
+    return "\n".join([*standing["lines"], standing.get("hint", ""), standing.get("command", "")]).strip()
+
+
+def options_of(command: str) -> dict[str, str]:
+    """Return the options of a `runbook restore SITE`, without their dashes."""
+    words = shlex.split(command)[3:]
+    return {option[2:]: value for option, value in zip(words[::2], words[1::2], strict=True)}
+
+
+def way_back(events: Iterable[Mapping[str, Any]]) -> list[dict[str, str]]:
+    """Return the options of each restore that the last standing names for undoing, in its order, without the keys."""
+    [line] = re.findall(r"If you want to undo .*", last_standing(events))
+    steps = map(options_of, re.findall(r"`(.*?)`", line))
+    return [{option: value for option, value in step.items() if option != "identity"} for step in steps]

@@ -210,7 +210,7 @@ class DatabasePart(RestorablePart):
         """Stage the tables and switch them in, with a new plan whenever clients have changed them meanwhile. Return the
         failures by item. Raises StepFailed, with no table replaced, if the clients keep doing so.
         """
-        with DatabaseRestore(self._server, self._load_saved(backup), clearance.report) as restore:
+        with DatabaseRestore(self._server, self._load_saved(backup), clearance.report, clearance.leave) as restore:
             for _ in range(2 * ROUNDS):
                 assert isinstance(plan, DatabasePlan)
                 restore.stage(plan)

@@ -19,13 +19,13 @@ from runbook.services.mysql.accounts import Accounts, Privilege, lacking_privile
 from runbook.services.mysql.catalog import INVALID, list_items, referring_keys, server_version
 from runbook.services.mysql.console import SqlConsole
 from runbook.services.mysql.definitions import is_further_on, is_same_view, on_table
-from runbook.services.mysql.items import SEQUENCE, UNFINISHED, ItemState, ItemStates, RowSum, SqlItem
+from runbook.services.mysql.items import SEQUENCE, ItemState, ItemStates, RowSum, SqlItem
 from runbook.services.mysql.leftovers import RestoreLeftovers
 from runbook.services.mysql.references import Keys, children, key_clauses, parents, with_ancestors
 
 RESTORE_DATABASE = "restore-database"
 """The gate before tables and other items are replaced or dropped."""
-LEFTOVERS = "leftovers of an interrupted restore"
+_LEFTOVERS = "leftovers of an interrupted restore"
 
 
 @dataclass(frozen=True)
@@ -140,6 +140,7 @@ class DatabaseComparison:
         self._reader = reader
         self._released = released
         self._written: list[SqlItem] = []
+        self._other_rows: set[SqlItem] = set()  # the tables that differ in nothing else
         self._saved = saved
         self._selection = selection
         self._fresh = fresh
@@ -179,7 +180,8 @@ class DatabaseComparison:
 
         unfinished = frozenset(item for item in self._leftovers.items if not self._is_covered(item))
         if not differences and self._has_needless_leftovers(unfinished):
-            differences.append(Difference("mysql", LEFTOVERS, "present", overwrites=False, drops=True))
+            leftovers = Difference("mysql", _LEFTOVERS, "present", overwrites=False, drops=True, is_leftover=True)
+            differences.append(leftovers)
 
         held = self._select_tables_to_lock(touched, created)
         return DatabasePlan(
@@ -326,6 +328,8 @@ class DatabaseComparison:
         if difference and state.item in self._released:
             self._written.append(state.item)
             return ""
+        if difference:
+            self._other_rows.add(state.item)
         return difference
 
     def _find_affected_triggers(self, changes: Mapping[SqlItem, str]) -> set[SqlItem]:
@@ -339,8 +343,15 @@ class DatabaseComparison:
         }
 
     def _build_difference(self, item: SqlItem, text: str, *, drops: bool) -> Difference:
-        exists = item in self._current
-        return Difference("mysql", str(item), text, overwrites=exists, unreadable=self._is_unsavable(item), drops=drops)
+        return Difference(
+            "mysql",
+            str(item),
+            text,
+            overwrites=item in self._current,
+            unreadable=self._is_unsavable(item),
+            drops=drops,
+            only_rows=item in self._other_rows,
+        )
 
     def _is_unsavable(self, item: SqlItem) -> bool:
         """Return whether no copy of the current item can be saved. A trigger is saved only with its table."""
@@ -419,8 +430,8 @@ class DatabaseComparison:
             )
         if unfinished:
             yield Note.warning(
-                f"another restore has not finished {first(sorted(map(str, unfinished)), 10)}: "
-                f"run it again, or accept their state with DROP DATABASE {UNFINISHED}"
+                f"another restore has not finished {first(sorted(map(str, unfinished)), 10)}, "
+                "which this restore leaves as they are"
             )
         yield from self.limits()
 

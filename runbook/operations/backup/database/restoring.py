@@ -1,6 +1,6 @@
 """Carry out a plan for MySQL: stage the saved tables, lock the current ones, switch them, and create other items."""
 
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -28,7 +28,7 @@ from runbook.store.attempts import ItemChange
 class DatabaseRestore:
     """One restore, as a context manager: `stage`, then `finish` within `holding`. Methods raise what `SqlConsole` does.
 
-    After a failure or a kill, the next plan finds what is left to do. `report` is that of a `Clearance`.
+    After a failure or a kill, the next plan finds what is left to do. `report` and `leave` are those of a `Clearance`.
     """
 
     def __init__(
@@ -36,8 +36,11 @@ class DatabaseRestore:
         find: Callable[[], ContainedServer],
         saved: SavedDatabase,
         report: Callable[[Mapping[str, ItemChange]], None] = lambda changes: None,
+        leave: Callable[[Sequence[str]], None] = lambda statements: None,
     ) -> None:
         self._report = report
+        self._leave = leave
+        self._staged_in: set[str] = set()  # the staging databases that may exist
         self._corrupt: set[SqlItem] = set()  # tables that were dropped before the switch
         self._examined: set[SqlItem] = set()  # tables whose files, if any, are kept
         self._find = find
@@ -56,10 +59,19 @@ class DatabaseRestore:
         return self
 
     def __exit__(self, *error: object) -> None:
-        with self._console as console:
+        with self._console:
             if not self._has_begun:
                 with suppress(RunbookError):  # the first error is the cause, and the next restore tidies up too
-                    drop_staging(console)
+                    self._drop_staging()
+
+    def _drop_staging(self) -> None:
+        drop_staging(self._console)
+        self._staged_in.clear()
+        self._report_leftovers()
+
+    def _report_leftovers(self, resets: Sequence[str] = ()) -> None:
+        """Report the statements that drop the staging databases, after the `resets` of a raised variable."""
+        self._leave([*resets, *(f"DROP DATABASE IF EXISTS {name};" for name in sorted(self._staged_in))])
 
     def stage(self, plan: DatabasePlan) -> None:
         """Load a plan's tables into staging databases, and set `self.plan` to the part that can be restored.
@@ -67,7 +79,9 @@ class DatabaseRestore:
         If a table fails, its whole database is left out. A database without tables still gets the others, because
         nothing is lost by that; it stays marked as half restored.
         """
-        with large_packets(self._console, self._saved, plan.loaded):
+        self._staged_in |= {staged(item).database for item in plan.created if item.kind in ("table", "view")}
+        self._report_leftovers()
+        with large_packets(self._console, self._saved, plan.loaded, self._report_leftovers):
             self._console.close()  # only one script at a time changes a host
             self._failures = self._staging.prepare(plan)
         self._console.close()
@@ -143,13 +157,13 @@ class DatabaseRestore:
             self._run_switch(switch)
         # A binary log makes the server refuse most functions.
         needs_trust = is_logging(console) and any(item.kind == "function" for item in plan.created)
-        with lifted(console, "log_bin_trust_function_creators", int(needs_trust)):
+        with lifted(console, "log_bin_trust_function_creators", int(needs_trust), self._report_leftovers):
             self._create_accounts()
             self._create_programs(switch.triggers)
             self._finish_accounts()
         self._report_done(self._changing_items - self._failures.keys())
         if not switch.unplaced:
-            drop_staging(console)
+            self._drop_staging()
         incomplete = {item.database for item in left_out}
         still_half = {item for item in plan.marked if item.database in incomplete}
         mark_unfinished(console, plan.unfinished | switch.unplaced | lacking | still_half | self._ungranted)

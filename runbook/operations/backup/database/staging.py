@@ -1,6 +1,6 @@
 """Load saved tables into staging databases, and find every obstacle to their switch before any table is replaced."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from itertools import chain
@@ -66,12 +66,17 @@ def load_table(loader: SqlConsole, saved: SavedDatabase, state: ItemState, aside
     return reason
 
 
-def large_packets(console: SqlConsole, saved: SavedDatabase, tables: Iterable[SqlItem]) -> AbstractContextManager[None]:
+def large_packets(
+    console: SqlConsole,
+    saved: SavedDatabase,
+    tables: Iterable[SqlItem],
+    report: Callable[[Sequence[str]], None] = lambda statements: None,
+) -> AbstractContextManager[None]:
     """Return a context in which the server's `max_allowed_packet` fits the longest statement of these tables."""
     longest = max(map(saved.longest, tables), default=0)
     # A row is longer as SQL. Statements of mariadb-dump have 1 MB before their longest line.
     needed = min(longest + (2 << 20), LARGEST_PACKET)
-    return lifted(console, "max_allowed_packet", needed - needed % 1024)  # as the server would round it
+    return lifted(console, "max_allowed_packet", needed - needed % 1024, report)  # as the server would round it
 
 
 def _create_missing_containers(console: SqlConsole, plan: DatabasePlan) -> dict[SqlItem, str]:

@@ -3,6 +3,7 @@
 An app would write into such data, and the restore that finishes the job would discard that.
 """
 
+import shlex
 from collections.abc import Iterator
 from functools import partial
 
@@ -14,14 +15,13 @@ from runbook.services.marathon.definitions import App
 from runbook.services.marathon.model import MarathonTask
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import with_host_names
+from runbook.services.mysql.checks import COMPARE_FIRST
 from runbook.services.mysql.client import Account, MySqlServer
 from runbook.services.mysql.items import UNFINISHED
 from runbook.site import Site
 from runbook.site.mysql_additions import is_published, pick_server_port
 from runbook.store.attempts import RestoreAttempt, unfinished_restores
 from runbook.store.directory import StoreDirectory
-
-_FINISH = "finish the restore as `runbook record show` describes for its record"
 
 
 def require_whole_data(site: Site, marathon: Marathon, app: App) -> Iterator[Precondition]:
@@ -55,7 +55,10 @@ def _check_database(site: Site, marathon: Marathon) -> CheckOutcome:
         return _check_store(site, "database")
     if UNFINISHED in databases:
         text = f"a restore has not finished the items in {UNFINISHED}.items"
-        return CheckOutcome(False, text, hint=f"{_FINISH}; or accept them: DROP DATABASE {UNFINISHED}", final=True)
+        if attempt := _find_open(site, "database"):
+            return CheckOutcome(False, text, hint=_advise_comparison(attempt, "database"), final=True)
+        hint = f"{COMPARE_FIRST}. To keep MySQL as it is instead, run `DROP DATABASE {UNFINISHED};` as root in MySQL"
+        return CheckOutcome(False, text, hint=hint, final=True)
     return CheckOutcome(True, "the server has no mark of an unfinished restore")
 
 
@@ -73,14 +76,23 @@ def _find_server(site: Site, marathon: Marathon) -> MySqlServer | None:
 
 def _check_store(site: Site, part: str, app: str = "") -> CheckOutcome:
     """Check that the site's store lists no unfinished restore of a part, or of one app's share. Raises BackupError."""
-    if site.backups.store:
-        store = StoreDirectory(site.backups.store)
-        for attempt in unfinished_restores(store):
-            if attempt.site == site.name and _is_open(attempt, part, app):
-                text = f"the restore of {part} from {attempt.backup} has not finished"
-                hint = f"{_FINISH}; or accept that state: rm {attempt.path(store)}"
-                return CheckOutcome(False, text, hint=hint, final=True)
+    if site.backups.store and (attempt := _find_open(site, part, app)):
+        text = f"the restore of {part} from {attempt.backup} has not finished"
+        path = shlex.quote(str(attempt.path(StoreDirectory(site.backups.store))))
+        hint = f"{_advise_comparison(attempt, part)}. To accept the present state instead, run `rm {path}`"
+        return CheckOutcome(False, text, hint=hint, final=True)
     return CheckOutcome(True, f"no unfinished restore of {part} is known")
+
+
+def _find_open(site: Site, part: str, app: str = "") -> RestoreAttempt | None:
+    """Return the last restore in the site's store that has left a part half restored. Raises BackupError."""
+    attempts = unfinished_restores(StoreDirectory(site.backups.store)) if site.backups.store else []
+    return next((item for item in reversed(attempts) if item.site == site.name and _is_open(item, part, app)), None)
+
+
+def _advise_comparison(attempt: RestoreAttempt, part: str) -> str:
+    command = f"runbook restore SITE --backup {attempt.backup} --only {part} --mode verify"
+    return f"run `{command}`, which changes nothing, and tells you how to finish the restore"
 
 
 def _is_open(attempt: RestoreAttempt, part: str, app: str) -> bool:

@@ -56,7 +56,7 @@ from runbook.store.proofs import list_provable, proofs_of, refuted
 from runbook.store.readers import is_in_use
 from tests.support.doubles.marathon import parameters
 from tests.support.models.parts import FORMAT_1, Apps, InMemory
-from tests.support.samples.backups import way_back
+from tests.support.samples.backups import last_standing, way_back
 
 NOTEBOOKS = Path(__file__).parents[4] / "notebooks"
 
@@ -218,7 +218,7 @@ def test_a_part_that_fails_makes_the_backup_partial_and_the_run_fail(cluster: di
     whole = back_up()
     cluster |= LATER
     InMemory.hooks["apps.save"] = fail
-    with pytest.raises(BackupError, match="is partial in apps; whole: database, parameters, znodes"):
+    with pytest.raises(BackupError, match="is partial: it lacks all or some of apps$"):
         back_up()
     partial = store().backups()[0][-1]
     assert ("database" in partial.manifest.parts, "apps" in partial.manifest.parts) == (True, False)
@@ -270,7 +270,8 @@ def test_a_restore_of_the_last_backup_names_the_one_to_continue_with(
     InMemory.hooks["database.restore"] = fail
     with pytest.raises(HostUnreachable):
         restore()
-    assert any(f"continue with --backup {last.id}" in text for text in of_kind(emitted, "note", "text"))
+    assert f"--backup {last.id}" in of_kind(emitted, "standing", "command")[-1]
+    assert not [event for event in emitted if event["event"] == "note" and event.get("at_once")]
 
 
 def test_a_backup_ends_with_its_name(cluster: dict[str, str], emitted: list[events.Event]) -> None:
@@ -288,10 +289,11 @@ def test_a_failed_restore_ends_with_its_state_and_the_way_back(
     InMemory.hooks["apps.restore"] = fail
     with pytest.raises(HostUnreachable):
         restore(save_to="other place")
-    assert "apps: may be partly restored" in of_kind(emitted, "conclusion", "verdict")[-1]
-    [undoing] = of_kind(emitted, "conclusion", "commands")[-1]
-    copy = Store.open(Path("other place")).backups()[0][-1]
-    assert undoing == f"runbook restore site.yml --directory 'other place' --identity key --backup {copy.id}"
+    assert "The part apps may be partly restored." in last_standing(emitted)
+    assert "--save-to 'other place'" in of_kind(emitted, "standing", "command")[-1]
+    assert of_kind(emitted, "conclusion", "commands")[-1] == []
+    other = Store.open(Path("other place").resolve())
+    assert way_back(emitted) == [{"directory": str(other.root), "backup": other.backups()[0][-1].id}]
 
 
 def test_what_changes_after_it_was_saved_is_saved_again(cluster: dict[str, str]) -> None:
@@ -507,12 +509,62 @@ def test_a_rerun_names_the_state_before_the_first_run(cluster, emitted) -> None:
     emitted.clear()
     restore()
     _, before, during = store().backups()[0]
-    assert way_back(notes(emitted)) == [
-        {"backup": during.id, "only": "apps"},
-        {"backup": before.id, "only": "database"},
+    directory = str(store().root.resolve())
+    assert way_back(emitted) == [
+        {"directory": directory, "backup": during.id, "only": "apps"},
+        {"directory": directory, "backup": before.id, "only": "database"},
     ]
     assert (before.json("database/text"), during.manifest.during_restore) == ("later rows", before.id)
     assert unfinished_restores(store()) == []
+
+
+def test_a_successful_rerun_ends_without_a_word_on_the_interruption(cluster, emitted) -> None:
+    back_up()
+    cluster |= LATER
+    interrupt(cluster)
+    emitted.clear()
+    restore()
+    assert {event.get("level") for event in emitted if event["event"] == "note"} == {"detail"}
+
+
+def test_a_restore_that_leaves_an_earlier_one_unfinished_tells_how_to_go_on(cluster, emitted) -> None:
+    whole = back_up()
+    cluster |= LATER
+    interrupt(cluster)
+    restore(tables="shop.orders")
+    assert f"--backup {whole.id} --only database,apps --mode verify`" in notes(emitted)
+
+
+def test_a_comparison_advises_only_while_the_restore_is_unfinished(cluster, emitted) -> None:
+    """So the instruction of an old record does no harm."""
+    whole = back_up()
+    cluster |= LATER
+    interrupt(cluster)
+    with pytest.raises(DriftFound):
+        restore("verify")
+    assert f"--backup {whole.id} --only database,apps" in of_kind(emitted, "conclusion", "commands")[-1][0]
+    restore()
+    cluster |= LATER
+    emitted.clear()
+    with pytest.raises(DriftFound):
+        restore("verify")
+    assert "runbook restore" not in str(emitted)
+
+
+def test_a_refused_gate_has_no_second_instruction(cluster, emitted) -> None:
+    back_up()
+    cluster |= LATER
+    with pytest.raises(GateRefused):
+        restore(yes=False)
+    assert last_standing(emitted) == "This run has changed nothing."
+
+
+def test_a_partial_backup_states_what_it_lacks_and_how_to_repeat_it(cluster, emitted) -> None:
+    InMemory.hooks["database.save"] = fail
+    with pytest.raises(BackupError):
+        back_up(without="znodes")
+    assert "It lacks these parts: database." in last_standing(emitted)
+    assert last_standing(emitted).endswith("site.yml --directory backups --recipient key.pub --without znodes")
 
 
 def test_a_wider_rerun_can_be_undone(cluster, emitted) -> None:
@@ -521,7 +573,7 @@ def test_a_wider_rerun_can_be_undone(cluster, emitted) -> None:
     interrupt(cluster, only="database")
     interrupt(cluster, "apps")
     restore()
-    for step in way_back(notes(emitted)):
+    for step in way_back(emitted):
         restore(**step)
     assert cluster == LATER
 
@@ -530,10 +582,10 @@ def test_undoing_a_rerun_keeps_what_was_written_to_a_part_that_the_first_run_did
     back_up()
     cluster |= LATER
     interrupt(cluster)
-    assert "apps: not changed by this run" in notes(emitted)
+    assert "The restore of apps has not begun." in last_standing(emitted)
     cluster["apps"] = "written between the runs"
     restore()
-    for step in way_back(notes(emitted)):
+    for step in way_back(emitted):
         restore(**step)
     assert cluster == LATER | {"apps": "written between the runs"}
 
@@ -542,7 +594,7 @@ def test_the_next_command_leaves_out_a_database_that_is_restored(cluster, emitte
     backup = back_up()
     cluster |= LATER
     interrupt(cluster, "apps")
-    [command] = re.findall(r"runbook restore \S*site.yml (.*)", notes(emitted))
+    [command] = re.findall(r"runbook restore \S*site.yml (.*)", of_kind(emitted, "standing", "command")[-1])
     assert command == f"--directory backups --identity key --backup {backup.id} --only apps"
 
 
@@ -564,7 +616,7 @@ def test_a_run_that_has_saved_twice_can_be_undone(cluster, emitted) -> None:
     InMemory.hooks["database.restore"] = lambda: cluster.update(apps="written meanwhile")
     restore()
     InMemory.hooks.clear()
-    for step in way_back(notes(emitted)):
+    for step in way_back(emitted):
         restore(**step)
     assert cluster == LATER | {"apps": "written meanwhile"}
 
@@ -574,7 +626,7 @@ def test_a_rerun_that_saves_elsewhere_finishes_the_first_run(cluster, emitted) -
     cluster |= LATER
     interrupt(cluster)
     restore(save_to="elsewhere")
-    step = way_back(notes(emitted))[-1]
+    step = way_back(emitted)[-1]
     assert Path(step["directory"]).samefile("backups")
     assert store().backup(step["backup"]).json("database/text") == "later rows"
     assert unfinished_restores(store()) == []
@@ -1084,7 +1136,7 @@ def test_a_plan_states_that_it_proves_nothing(cluster: dict[str, str]) -> None:
 def test_a_proof_that_cannot_start_is_no_verdict(cluster) -> None:
     back_up()
     InMemory.hooks["znodes.differs"] = fail
-    with pytest.raises(ChapterFailed, match=r"not proved: znodes \(not tried\)"):
+    with pytest.raises(ChapterFailed, match="is not proved: the proof of znodes could not be tried"):
         prove()
     results = {part: proof.result for part, proof in proofs_of(store().find()).items()}
     assert results == {"znodes": "not tried", "database": "equal", "apps": "equal"}

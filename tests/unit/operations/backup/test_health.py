@@ -165,19 +165,19 @@ def test_the_daily_check_gives_the_age_of_each_part(store: Store) -> None:
 @pytest.mark.parametrize(
     ("change", "ended", "evidence", "hint"),
     [
-        (ItemChange.UNCHANGED, (), "no table was replaced by this run", "to keep the present rows"),
-        (ItemChange.UNKNOWN, (), "unknown whether changed: table shop.orders", "--tables shop.orders --mode verify"),
-        (ItemChange.REPLACED, (), "replaced: table shop.orders", "--tables shop.orders --mode verify"),
-        (ItemChange.REPLACED, ("database",), "replaced: table shop.orders", "do not restore the database again"),
+        (ItemChange.UNCHANGED, (), "has replaced no table", "discards the rows written since the backup"),
+        (ItemChange.UNKNOWN, (), "may have changed table shop.orders", "--tables shop.orders --mode verify"),
+        (ItemChange.REPLACED, (), "has replaced table shop.orders", "--tables shop.orders --mode verify"),
+        (ItemChange.REPLACED, ("database",), "Do not restore the database again", "Nothing is left to restore"),
     ],
 )
 def test_the_daily_check_advises_no_rerun_that_discards_rows(store: Store, change, ended, evidence, hint) -> None:
     parts = {"database": ("shop.orders",)}
     RestoreAttempt("test", "NAME", datetime.now(UTC), parts, (), ended, {"table shop.orders": change}).keep(store)
     [finding] = backups._report_unfinished_restores(store, "test")
-    assert finding.evidence.endswith(f"database: {evidence}")
+    assert evidence in finding.evidence
     assert hint in finding.hint
-    assert all("discard" in advice for advice in finding.hint.split("; ") if "runbook restore" in advice)
+    assert "--mode apply" not in finding.hint
 
 
 @pytest.mark.usefixtures("with_mysql")

@@ -18,6 +18,10 @@ from tests.support.samples.backups import made
 NOTES = Store(Path(__file__).parents[3] / "payloads/backups/attempts")
 
 
+def order_of(runs: list[SavedRun], selection: BackupSelection | None = None) -> UndoOrder:
+    return UndoOrder(runs, selection or BackupSelection(), ["database"], lambda root: "restore")
+
+
 def run_of(store: Store, name: str, changes: str) -> SavedRun:
     """Return a run with the copy `name`. `changes` has words TABLE=CHANGE; `old` is that of a note of format 1."""
     items = {f"table d.{word[0]}": word[2:] for word in changes.split()}
@@ -56,21 +60,28 @@ def run_of(store: Store, name: str, changes: str) -> SavedRun:
 def test_no_copy_overwrites_newer_rows(tmp_path: Path, runs: list[str], steps: list[str], beside: str) -> None:
     store = Store.create(tmp_path / "store")
     saved = [run_of(store, name, changes) for name, changes in zip("ABC", runs, strict=False)]
-    order = UndoOrder(saved, BackupSelection(), ["database"])
-    assert order.steps == steps
+    order = order_of(saved)
+    assert order.steps == [f"restore --backup {step}" for step in steps]
     assert "".join(remark.partition("--backup ")[2][0] for remark in order.remarks) == beside
 
 
 def test_an_interrupted_restore_of_other_tables_is_not_undone(tmp_path: Path) -> None:
     store = Store.create(tmp_path / "store")
     runs = [run_of(store, "A", "x=replaced"), run_of(store, "B", "y=replaced")]
-    assert UndoOrder(runs, BackupSelection(tables=("d.y",)), ["database"]).steps == ["B"]
+    assert order_of(runs, BackupSelection(tables=("d.y",))).steps == ["restore --backup B"]
 
 
 def test_a_copy_that_is_gone_is_named() -> None:
     run = SavedRun.read(NOTES.root, unfinished_restores(NOTES)[0])
-    [line] = UndoOrder([run], BackupSelection(), ["database"]).lines()
-    assert line == "COPY, which an interrupted run made, cannot be read"
+    [line] = order_of([run]).describe()
+    assert line == "The undo backup COPY of an interrupted run cannot be read."
+
+
+def test_no_command_undoes_a_table_in_doubt_before_a_comparison(tmp_path: Path) -> None:
+    order = order_of([run_of(Store.create(tmp_path / "store"), "A", "x=unknown")])
+    assert order.describe() == ["The earlier state is saved in the backup A."]
+    [line] = order.describe(is_compared=True)
+    assert "`restore --backup A`. Undoing discards the newer rows of d.x, even if" in line
 
 
 def test_notes_of_both_formats_open_and_a_later_one_is_refused(tmp_path: Path) -> None:
@@ -83,16 +94,12 @@ def test_notes_of_both_formats_open_and_a_later_one_is_refused(tmp_path: Path) -
 
 
 @pytest.mark.parametrize(("days_after", "is_undone"), [(1, True), (-1, False)])
-def test_a_run_from_before_the_restored_backup_is_not_undone(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, days_after: int, is_undone: bool
-) -> None:
+def test_a_run_from_before_the_restored_backup_is_not_undone(tmp_path: Path, days_after: int, is_undone: bool) -> None:
     store = Store.create(tmp_path / "store")
     site = Site.parse("name: test\nhosts: [{name: a, address: 192.0.2.1, roles: [docker]}]", tmp_path / "site.yml")
     copy, backup = (made(store, days, database={"holds": ["table d.x"]}) for days in (1, 0))
     started = backup.manifest.finished + timedelta(days=days_after)
     items = {"table d.x": ItemChange.REPLACED}
     RestoreAttempt("test", "SOURCE", started, {"database": ()}, (copy.id,), items=items).keep(store)
-    notes: list[str] = []
-    monkeypatch.setattr(undo, "emit_note", notes.append)
-    undo.Undo(store.root, site, backup, BackupSelection(), ["database"]).name_way_back()
-    assert (f"to undo this, restore the backup {copy.id}" in notes) == is_undone
+    steps = undo.Undo(store.root, site, backup, BackupSelection(), ["database"]).order.steps
+    assert any(step.endswith(f"--backup {copy.id}") for step in steps) == is_undone
