@@ -258,7 +258,7 @@ class Restore(Operation):
             return
         if differing:
             hint = (
-                f"name another one from `runbook backup list SITE`; to take this one anyway, use --backup {backup.id}"
+                f"choose another from `runbook backup list SITE`; to take this one anyway, use --backup {backup.id}"
             )
             refuse("backup", f"the last backup is {backup.id}, and its proof failed for {', '.join(differing)}", hint)
         if "data" in parts - self._selection.named:

@@ -30,7 +30,7 @@ from runbook.operations.backup.database.switch import TableSwitch
 from runbook.operations.backup.restore_run import RestoreRun
 from runbook.operations.backup.standing import RestoreAdvice
 from runbook.operations.backup.undo import Undo
-from runbook.services.mysql import console, locks
+from runbook.services.mysql import console, leftovers, locks
 from runbook.services.mysql.connections import ClientNames
 from runbook.services.mysql.console import SqlConsole
 from runbook.services.mysql.dumps import ContainedServer

@@ -26,6 +26,7 @@ from runbook.errors import (
     DriftFound,
     GateRefused,
     HostUnreachable,
+    LockUnavailable,
     ParameterError,
     StepFailed,
     StoreFull,
@@ -218,7 +219,7 @@ def test_a_part_that_fails_makes_the_backup_partial_and_the_run_fail(cluster: di
     whole = back_up()
     cluster |= LATER
     InMemory.hooks["apps.save"] = fail
-    with pytest.raises(BackupError, match="is partial: it lacks all or some of apps$"):
+    with pytest.raises(BackupError, match=r"is partial: it lacks all or some of apps$"):
         back_up()
     partial = store().backups()[0][-1]
     assert ("database" in partial.manifest.parts, "apps" in partial.manifest.parts) == (True, False)
@@ -270,7 +271,7 @@ def test_a_restore_of_the_last_backup_names_the_one_to_continue_with(
     InMemory.hooks["database.restore"] = fail
     with pytest.raises(HostUnreachable):
         restore()
-    assert f"--backup {last.id}" in of_kind(emitted, "standing", "command")[-1]
+    assert f"--backup {last.id}" in last_standing(emitted).splitlines()[-1]
     assert not [event for event in emitted if event["event"] == "note" and event.get("at_once")]
 
 
@@ -290,7 +291,7 @@ def test_a_failed_restore_ends_with_its_state_and_the_way_back(
     with pytest.raises(HostUnreachable):
         restore(save_to="other place")
     assert "The part apps may be partly restored." in last_standing(emitted)
-    assert "--save-to 'other place'" in of_kind(emitted, "standing", "command")[-1]
+    assert "--save-to 'other place'" in last_standing(emitted).splitlines()[-1]
     assert of_kind(emitted, "conclusion", "commands")[-1] == []
     other = Store.open(Path("other place").resolve())
     assert way_back(emitted) == [{"directory": str(other.root), "backup": other.backups()[0][-1].id}]
@@ -466,9 +467,10 @@ def test_an_item_fails_alone(cluster, emitted, hook) -> None:
     back_up()
     cluster |= LATER
     InMemory.hooks |= hook
-    with pytest.raises(StepFailed, match="all else is restored"):
+    with pytest.raises(StepFailed, match="still different from the backup"):
         restore()
     assert cluster["apps"] == "saved apps"
+    assert "runbook restore" in last_standing(emitted).splitlines()[-1]
     assert sum("cannot be restored: stale" in text for text in of_kind(emitted, "step", "summary")) == 1
 
 
@@ -551,6 +553,19 @@ def test_a_comparison_advises_only_while_the_restore_is_unfinished(cluster, emit
     assert "runbook restore" not in str(emitted)
 
 
+def test_a_restore_that_loses_the_lock_states_what_it_has_changed(cluster, emitted) -> None:
+    def lose() -> None:
+        raise LockUnavailable("the lock is lost")
+
+    back_up()
+    cluster |= LATER
+    InMemory.hooks["apps.restore"] = lose
+    with pytest.raises(LockUnavailable):
+        restore()
+    assert "The part apps may be partly restored." in last_standing(emitted)
+    assert len(unfinished_restores(store())) == 1
+
+
 def test_a_refused_gate_has_no_second_instruction(cluster, emitted) -> None:
     back_up()
     cluster |= LATER
@@ -594,7 +609,7 @@ def test_the_next_command_leaves_out_a_database_that_is_restored(cluster, emitte
     backup = back_up()
     cluster |= LATER
     interrupt(cluster, "apps")
-    [command] = re.findall(r"runbook restore \S*site.yml (.*)", of_kind(emitted, "standing", "command")[-1])
+    [command] = re.findall(r"runbook restore \S*site.yml (.*)", last_standing(emitted).splitlines()[-1])
     assert command == f"--directory backups --identity key --backup {backup.id} --only apps"
 
 
