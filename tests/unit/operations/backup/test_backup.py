@@ -711,7 +711,7 @@ def test_a_backup_of_a_half_restored_cluster_is_not_taken_unasked(cluster) -> No
     cluster |= LATER
     interrupt(cluster)
     back_up()
-    with pytest.raises(ParameterError, match=f"finish that restore with --backup {whole.id}"):
+    with pytest.raises(ParameterError, match=f"finish that restore, use --backup {whole.id}"):
         restore()
 
 
