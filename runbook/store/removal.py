@@ -122,7 +122,7 @@ def _require_intact(backups: Sequence[Backup]) -> None:
     for backup in backups:
         unread = {entry.stored: name for name, entry in backup.manifest.entries.items() if entry.stored not in intact}
         if faults := backup.faults(unread.values()):
-            message = f"backup {backup.id} is damaged, and no later backup replaces it: {first(sorted(faults), 3)}"
+            message = f"no later backup can replace {backup.id}, and it is damaged: {first(sorted(faults), 3)}"
             raise BackupError(
                 message, f"make a new backup, then prune again; if that does not help, delete {backup.directory}"
             )

@@ -103,8 +103,8 @@ class RestoreRun:
         self.undo.record_standing()
         try:
             failed = self._restore_all()
-        except GateRefused:  # its hint tells how to approve
-            self.undo.record_standing(has_hint=False)
+        except GateRefused:
+            self.undo.record_refusal()
             raise
         self.undo.end()
         if failed:

@@ -1,5 +1,6 @@
 """The methods of the notebook `restore`."""
 
+import shlex
 from collections.abc import Sequence, Set
 from contextlib import ExitStack
 from dataclasses import replace
@@ -257,9 +258,7 @@ class Restore(Operation):
                 refuse("backup", message, f"make a new plan with another backup, or with --backup {backup.id}")
             return
         if differing:
-            hint = (
-                f"choose another from `runbook backup list SITE`; to take this one anyway, use --backup {backup.id}"
-            )
+            hint = f"choose another from `runbook backup list SITE`; to take this one anyway, use --backup {backup.id}"
             refuse("backup", f"the last backup is {backup.id}, and its proof failed for {', '.join(differing)}", hint)
         if "data" in parts - self._selection.named:
             self._refuse_lacking_data()
@@ -365,7 +364,8 @@ class Restore(Operation):
             except BackupError as error:
                 warn_of_damage(self.arguments.store(), self._backup.manifest.site)
                 if self.mode is Mode.APPLY:
-                    record_standing(UNTOUCHED)  # another run with this backup would fail too
+                    listing = shlex.join(["runbook", "backup", "list", str(self.arguments.directory)])
+                    record_standing(UNTOUCHED, hint="List the backups, and name one with --backup.", command=listing)
                 self._checked = error
         if isinstance(self._checked, BackupError):
             raise self._checked

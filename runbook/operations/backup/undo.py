@@ -145,12 +145,14 @@ class Undo:
         continued = [run for run in self._earlier if self._is_continuation_of(run.attempt)]
         return UndoOrder([*continued, own], self._selection, self._parts, self._command.build_for_undoing)
 
-    def record_standing(self, *, has_hint: bool = True) -> None:
-        """Record the state, the way back and the next action. Without `has_hint`, an error names that action."""
-        advice = self._advise()
-        if not has_hint:
-            advice = RestoreAdvice(advice.lines)
-        advice.record()
+    def record_standing(self) -> None:
+        """Record the state, the way back and the next action."""
+        self._advise().record()
+
+    def record_refusal(self) -> None:
+        """After a refused gate, withdraw the next action if the same command may be run again, with an approval."""
+        if not (self._attempt.parts or self._earlier):
+            RestoreAdvice([UNTOUCHED]).record()
 
     def _advise(self) -> RestoreAdvice:
         advice = self._build_standing().advise()
@@ -230,7 +232,7 @@ class Undo:
         lacks = {} if failure else saved.manifest.health(part.name).lacks
         if causes := failure or first([f"{item}: {why}" for item, why in lacks.items() if item not in covered], 5):
             message = f"{part.name} is not restored, because what clients have written meanwhile cannot be saved"
-            raise BackupError(f"{message}: {causes}", "fix the cause, stop those clients, and restore again")
+            raise BackupError(f"{message}: {causes}", "fix the cause, and stop those clients")
         emit_note(
             Note.detail(f"{part.name} is saved again, with all that its clients had written when they were locked out")
         )
@@ -404,7 +406,9 @@ def _list_overwritten(plan: RestorePlan) -> list[Difference]:
 
 def _build_unsavable_error(error: BackupError) -> BackupError:
     message = f"what the restore overwrites cannot be saved: {error.message}"
-    return BackupError(message, f"name another directory with --save-to, or {error.hint or 'fix the cause'}")
+    if isinstance(error.__cause__, OSError):
+        return BackupError(message, f"check the free space and the permissions there, or {_SAVE_TO}")
+    return BackupError(message, f"{error.hint or 'fix the cause'}, or {_SAVE_TO}")
 
 
 def _name_item(item: Difference) -> str:

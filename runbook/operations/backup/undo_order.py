@@ -132,7 +132,7 @@ class UndoOrder:
                 f"`{self._build_command(run, run.dump)} {options}`" for options in _list_beside(left)
             )
             self.remarks.append(
-                f"Undoing does not bring back the rows that an interrupted run replaced in {first(left, 10)}. "
+                f"An interrupted run has saved the earlier rows of {first(left, 10)}, which undoing leaves out. "
                 f"To load those beside the live ones, plan {beside}."
             )
         self._newer |= _filter_tables(run.held)

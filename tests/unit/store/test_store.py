@@ -200,7 +200,7 @@ def test_directories_that_are_not_safe_are_refused(store: Store, tmp_path: Path)
     with store.writer("test", Recipients()), pytest.raises(BackupError, match="another command"):
         store.remove([])
     store.root.chmod(0o755)
-    with pytest.raises(BackupError, match="others can enter it"):
+    with pytest.raises(BackupError, match="other users could read the unencrypted backup"):
         save(store, Recipients())
     (store.root / "store.json").write_text('{"format": 5}')
     with pytest.raises(BackupError, match="format 5"):

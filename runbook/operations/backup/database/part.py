@@ -221,9 +221,7 @@ class DatabasePart(RestorablePart):
         with SqlConsole(self._server) as console:
             clients = self._names.of(connections(console)) or "none is connected at this moment"
         message = f"no table was replaced, because clients keep changing the items to restore: {clients}"
-        raise StepFailed(
-            message, "stop the apps and disable MySQL's events that write to these items; then restore again"
-        )
+        raise StepFailed(message, "stop the apps and disable MySQL's events that write to these items")
 
     def _switch_if_current(
         self, backup: Backup, restore: DatabaseRestore, clearance: Clearance

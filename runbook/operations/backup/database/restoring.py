@@ -18,7 +18,7 @@ from runbook.services.mysql.binary_log import is_logging
 from runbook.services.mysql.catalog import list_items
 from runbook.services.mysql.console import LOCKED, SqlConsole, SqlFailed
 from runbook.services.mysql.dumps import ContainedServer
-from runbook.services.mysql.items import UNFINISHED, ItemState, SqlItem, creation_order, identifier
+from runbook.services.mysql.items import ItemState, SqlItem, creation_order, identifier
 from runbook.services.mysql.leftovers import drop_staging, lifted, mark_unfinished, staged
 from runbook.services.mysql.locks import VANISHED, lock_tables
 from runbook.services.mysql.orphans import keep_table_files
@@ -285,7 +285,7 @@ class DatabaseRestore:
                 self._record_failure(item, reason)
             elif reason:
                 self._ungranted.add(item)
-                self._record_failure(item, f"{reason}; restore again, or accept that with DROP DATABASE {UNFINISHED}")
+                self._record_failure(item, reason)
 
     def _replace_item(self, item: SqlItem) -> str:
         """Create or replace an item that stores no rows. On failure, recreate the former one, and return why."""
