@@ -11,8 +11,6 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Self
 
-lazy from rich.console import Console
-
 MAY_HAVE_CHANGED = "the change may have been made"
 """Ends the summary of a step whose script was cut off."""
 RENEW = "renew the shipped notebooks with `runbook init --upgrade DIRECTORY`"
@@ -29,6 +27,7 @@ class ErrorParts:
     recorded: the passages of the message that the record has elsewhere: as steps, checks, a gate, or the parts below.
     state: pairs of a host and what became of it. logs: pairs of a host and what its daemon logged before it failed.
     gate: the name of the refused gate. diagnosis: the findings at the end of the message.
+    is_way_on: the hint ends with the command that leads on, so the failed one must not be offered again.
     """
 
     recorded: tuple[str, ...] = ()
@@ -36,6 +35,7 @@ class ErrorParts:
     logs: tuple[tuple[str, str], ...] = ()
     gate: str = ""
     diagnosis: object = None
+    is_way_on: bool = False
 
 
 class RunbookError(Exception):
@@ -44,11 +44,13 @@ class RunbookError(Exception):
     `message` states what is wrong and where, the optional `hint` what to do about it. `str()` returns both.
     `blamed` names the hosts whose trouble is its whole cause, as in `CheckOutcome`.
     `keeps_hint` is True if a diagnosis must not replace the hint, such as the way on after a rollback.
+    `now` states how things stand, if the error has interrupted a change that no record describes.
     """
 
     parts = ErrorParts()
     blamed: tuple[str, ...] = ()
     keeps_hint = False
+    now = ""
 
     def __init__(self, message: str, hint: str | None = None) -> None:
         super().__init__(message, hint)
@@ -69,15 +71,8 @@ class RunbookError(Exception):
         return self
 
     def _render_traceback_(self) -> list[str]:
-        """Return what IPython shows instead of a traceback: the result that the error carries, then the message."""
-        lines = [f"{type(self).__name__}: {self}"]
-        result = getattr(self, "result", None)
-        if result is not None and not getattr(self, "displayed", False):
-            console = Console(width=120, color_system="standard", force_terminal=True, no_color=False)
-            with console.capture() as text:
-                console.print(result)
-            lines.insert(0, text.get())
-        return lines
+        """Return what IPython shows instead of a traceback, in a kernel that has opened no chapter."""
+        return [f"{type(self).__name__}: {self}"]
 
 
 class ResultError(RunbookError):
@@ -125,9 +120,13 @@ class Problem:
         """`FILE:LINE`, or the file alone if there is no line."""
         return f"{self.file}:{self.line}" if self.line else str(self.file)
 
+    @property
+    def statement(self) -> str:
+        """The place, the field and the message."""
+        return ": ".join(filter(None, [self.place, self.field, self.message]))
+
     def __str__(self) -> str:
-        subject = f"{self.field}: " if self.field else ""
-        return f"{self.place}: {subject}{self.message}\n  hint: {self.hint}"
+        return f"{self.statement}{HINT}{self.hint}"
 
 
 PROBLEMS_SHOWN = 50
@@ -140,8 +139,9 @@ class ParameterError(RunbookError):
     def __init__(self, problems: Iterable[Problem]) -> None:
         self.problems = tuple(sorted(problems))
         count = len(self.problems)
-        heading = f"{count} problem{'s' if count != 1 else ''} in the parameters"
-        lines = [heading, *map(str, self.problems[:PROBLEMS_SHOWN])]
+        self.heading = f"{count} problem{'s' if count != 1 else ''} in the parameters"
+        self.shown = self.problems[:PROBLEMS_SHOWN]
+        lines = [self.heading, *map(str, self.shown)]
         if count > PROBLEMS_SHOWN:
             lines.append(f"and {count - PROBLEMS_SHOWN:,} more")
         super().__init__("\n".join(lines))

@@ -10,19 +10,22 @@ from collections.abc import Mapping
 from difflib import get_close_matches
 from importlib import import_module
 from importlib.metadata import EntryPoints, entry_points
-from typing import Any
+from typing import IO, Any
 
 import click
 
 from runbook import __version__
 from runbook._util.exit_handlers import skip_final_collection
 from runbook._util.garbage import collect_rarely
-from runbook._util.stdio import VISIBLE, accept_any_text
+from runbook._util.stdio import accept_any_text
 from runbook.cli import overview
 from runbook.cli.overview import EXIT_STATUSES as EXIT_STATUSES
 from runbook.errors import ParameterError, RunbookError, WrongPath
 from runbook.hosts.ssh import passwords
 from runbook.run.kernels.startup import skip_iri_grammar
+lazy from runbook.cli.common import print_failures
+lazy from runbook.cli.path_types import SITE_FILE
+lazy from runbook.views.failure import UNCHANGED, describe_error
 
 COMMANDS: Mapping[str, str] = {
     "adopt": "adopt",
@@ -49,16 +52,24 @@ COMMANDS: Mapping[str, str] = {
     "verify": "rollout",
 }
 """The module of this package that has the command. It is imported when the command is run."""
+_CHANGING_MEANWHILE = frozenset({"board", "console", "fleet", "open"})
+"""The commands whose error may follow changes of other processes. An apply states its own (`RunbookError.now`)."""
 DRY_RUN = ("--check", "--dry", "--dry-run", "--noop")
 """What other tools call a run that changes nothing."""
 
 
 class Refused(click.ClickException):
-    """A named error, shown as a message without a traceback."""
+    """A named error, shown as a failure without a traceback."""
 
-    def __init__(self, message: str, exit_code: int = 1) -> None:
-        super().__init__(message.translate(VISIBLE))
+    def __init__(self, ctx: click.Context, error: RunbookError, exit_code: int = 1) -> None:
+        super().__init__(str(error))
+        is_unchanged = exit_code == 2 or ctx.invoked_subcommand in COMMANDS.keys() - _CHANGING_MEANWHILE
+        self._failures = describe_error(error, [UNCHANGED] if is_unchanged else [])
+        self._site = ctx.meta.get(SITE_FILE, "SITE")
         self.exit_code = exit_code  # type: ignore[misc]  # click reads it from the instance
+
+    def show(self, file: IO[Any] | None = None) -> None:
+        print_failures(self._failures, self._site, err=True)
 
 
 def _find_plugins() -> EntryPoints:
@@ -148,11 +159,11 @@ class Commands(click.Group):
                 raise click.UsageError(message, error.ctx) from error
             raise
         except (ParameterError, WrongPath) as error:
-            raise Refused(str(error), 2) from error
+            raise Refused(ctx, error, 2) from error
         except RunbookError as error:
-            raise Refused(str(error)) from error
+            raise Refused(ctx, error) from error
         except KeyboardInterrupt as error:  # before there was a record to close
-            raise Refused("interrupted", 130) from error
+            raise Refused(ctx, RunbookError("interrupted", "repeat the command"), 130) from error
 
 
 @click.group(

@@ -23,6 +23,7 @@ lazy from runbook.records.briefing.whole import briefing
 lazy from runbook.records.history import History
 lazy from runbook.run.references import find_record
 lazy from runbook.site.times import NotATime, read_time
+lazy from runbook.views.failure import ShownFailure
 lazy from runbook.views.lines import Line, fitted
 
 Decorator = Callable[[Callable[..., None]], Callable[..., None]]
@@ -75,19 +76,24 @@ def print_table(table: Any) -> None:
     table_console().print(table)
 
 
-def table_console() -> SafeConsole:
+def table_console(*, err: bool = False) -> SafeConsole:
     """Return a console with the width of the terminal, or `WIDE` if there is none."""
-    console = SafeConsole()
+    console = SafeConsole(stderr=err)
     if not console.is_terminal:
         console.width = WIDE
     return console
 
 
-def print_lines(lines: Iterable[Line]) -> None:
+def print_lines(lines: Iterable[Line], *, err: bool = False) -> None:
     """Print lines, wrapped and in colour if there is a terminal."""
-    console = table_console()
+    console = table_console(err=err)
     for text in fitted(lines, console.width):
         console.print(text, soft_wrap=True)
+
+
+def print_failures(failures: Iterable[ShownFailure], site: str = "SITE", *, err: bool = False) -> None:
+    """Print failures that no record describes, with the parameter file `site` in their commands."""
+    print_lines((line for failure in failures for line in failure.on_site(site).lines()), err=err)
 
 
 def print_briefing(directory: Path, history: History, *, verbose: bool = False) -> None:

@@ -2,12 +2,16 @@
 
 import os
 import re
+import shlex
 from pathlib import Path
 from typing import Any
 
 import click
 
 from runbook._util.paths import LOCAL_HINT, STORE_HINT, NotLocal, local_path, where_written
+
+SITE_FILE = f"{__name__}.site"
+"""The key in `Context.meta` of the command's parameter file, for the commands that a failure offers."""
 
 
 class PathType(click.Path):
@@ -20,6 +24,8 @@ class PathType(click.Path):
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         if isinstance(value, str):
             value = self._parse_path(value)
+        if ctx is not None and param is not None and param.name == "site":
+            ctx.meta[SITE_FILE] = shlex.quote(str(value))
         return super().convert(value, param, ctx)
 
     def _parse_path(self, text: str) -> Path:

@@ -5,6 +5,7 @@ declares the commands and their options. `Invocation` validates the options and 
 commands are their `--help` texts.
 """
 
+import shlex
 from collections.abc import Collection
 from dataclasses import asdict
 from pathlib import Path
@@ -20,6 +21,7 @@ from runbook.cli.common import (
     json_option,
     mode_option,
     names_option,
+    print_failures,
     print_json,
     print_table,
     site_argument,
@@ -35,6 +37,7 @@ lazy from runbook.run.rollout import own_code
 lazy from runbook.run.rollout.validation import validate_files
 lazy from runbook.secrets import redact_data
 lazy from runbook.site import Site
+lazy from runbook.views.failure import ShownFailure
 
 
 @click.command()
@@ -50,8 +53,7 @@ def validate(ctx: click.Context, sites: tuple[Path, ...], notebooks: Path | None
     result = validate_files(sites, notebooks or upwards("notebooks"))
     for warning in (warning for site in result.sites for warning in site.warnings()):
         echo(f"warning: {warning}")
-    for problem in result.problems:
-        echo(problem)
+    print_failures(ShownFailure.of_message(problem.statement, problem.hint) for problem in result.problems)
     verdict = plural(len(result.problems), "problem") if result.problems else "valid"
     echo(f"{verdict}: {plural(len(sites), 'parameter file')}, {plural(len(result.notebooks), 'notebook')}")
     ctx.exit(2 if result.problems else 0)
@@ -71,7 +73,8 @@ def check(ctx: click.Context, site: Path, as_json: bool) -> None:
     if as_json:
         print_json(redact_data({"ok": result.ok, **asdict(result)}))
     else:
-        print_table(result)
+        print_table(result.tables[0])
+        print_failures(result.describe_troubles(), shlex.quote(str(site)))
     ctx.exit(0 if result.ok else 1)
 
 

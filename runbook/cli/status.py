@@ -10,7 +10,7 @@ import click
 lazy from rich.table import Table
 lazy from rich.text import Text
 
-from runbook.cli.common import echo, print_table, site_argument, telling_waits
+from runbook.cli.common import echo, print_table, site_argument, table_console, telling_waits
 lazy from runbook.cluster.causes import text
 lazy from runbook.cluster.causes.diagnosis import Diagnosis
 lazy from runbook.metrics.routine import STATUS, Routine, count_findings, measure_health
@@ -19,6 +19,7 @@ lazy from runbook.overview.status import ClusterStatus
 lazy from runbook.secrets import mask_output, mask_outputs
 lazy from runbook.site import Site
 lazy from runbook.site.rollout_secrets import register_secrets
+lazy from runbook.views.lines import plain
 lazy from runbook.views.marks import MARKS
 
 SHOWN = 3
@@ -123,7 +124,7 @@ def _explain_status(result: ClusterStatus) -> Iterator[str]:
     findings = [*diagnosis.roots, *diagnosis.risks]
     for finding in findings[:SHOWN]:
         yield ""
-        yield from text.in_full(finding, diagnosis.roots.get(finding, ()))
+        yield from plain(text.in_full(finding, diagnosis.roots.get(finding, ())), table_console().width)
     if further := findings[SHOWN:]:
         yield ""
         yield from text.in_brief(further)

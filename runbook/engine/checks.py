@@ -33,6 +33,7 @@ from runbook.errors import (
     CheckFailed,
     EndpointTimeout,
     EndpointUnreachable,
+    ErrorParts,
     HostUnreachable,
     LeaderUnreachable,
     NoLeader,
@@ -74,6 +75,7 @@ class CheckOutcome:
         does not wait, and the summary lists the check under them. Leave it empty if any part of the failure lies
         elsewhere, as with a lost quorum.
     keeps_hint: True if `hint` is written for a dead host, so that the summary shows it there too.
+    parts: what the failure shows besides, such as a program's log.
     """
 
     holds: bool
@@ -89,6 +91,7 @@ class CheckOutcome:
     routine: bool = field(default=False, kw_only=True, compare=False)
     blamed: tuple[str, ...] = field(default=(), kw_only=True, compare=False)
     keeps_hint: bool = field(default=False, kw_only=True, compare=False)
+    parts: ErrorParts = field(default=ErrorParts(), kw_only=True, compare=False, repr=False)
 
     @classmethod
     def not_evaluated(cls, text: str, *, routine: bool = False) -> CheckOutcome:
@@ -285,8 +288,10 @@ def _evaluate_final_if_silent(probe: Callable[[], CheckOutcome]) -> CheckOutcome
 
 def unmet(claim: str, outcome: CheckOutcome, seconds: float = 0.0) -> CheckFailed:
     """Return the error for a claim that does not hold. It begins with the fact, not with the claim."""
-    waited = f" after {seconds:.0f} s" if seconds >= 1 else ""
-    return CheckFailed(f"{outcome.text}; this does not hold{waited}: {claim}", outcome.hint).blaming(*outcome.blamed)
+    waited = f" within {seconds:.0f} s" if seconds >= 1 and not outcome.final else ""
+    error = CheckFailed(f"{outcome.text}; expected{waited}: {claim}", outcome.hint)
+    error.parts = outcome.parts
+    return error.blaming(*outcome.blamed)
 
 
 def require(preconditions: Iterable[Precondition]) -> bool:

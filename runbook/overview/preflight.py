@@ -20,7 +20,9 @@ from runbook.overview.checks import evaluate
 from runbook.overview.host_report import ask
 from runbook.services.marathon.instances.steps import needs_no_file
 from runbook.site import ROLES, Site
+from runbook.views.failure import ShownFailure, conclude
 from runbook.views.findings import Finding, Severity
+from runbook.views.next_action import NextAction
 from runbook.views.tables import Table
 
 WIDEST = 6
@@ -73,24 +75,39 @@ class Preflight:
         """The table of all checks and, if there are any, the table of problems and warnings."""
         frame = self.frame.T.rename_axis("check") if len(self.frame) <= WIDEST else self.frame
         tables = [Table(frame, self.heading, states=tuple(frame.columns))]
-        rows = []
-        for severity, local in (
-            (Severity.PROBLEM, self.problems),
-            (Severity.WARNING, self.unused),
-            (Severity.UNKNOWN, ()),
-        ):
-            state = f"{severity.symbol} {severity}"
-            rows += [(state, "this machine", item.place, f"{item.field}: {item.message}", item.hint) for item in local]
+        rows = [
+            (f"{item.severity.symbol} {item.severity}", item.subject, item.cause, item.evidence, item.hint)
+            for item in self._list_troubles()
+        ]
+        if rows:
+            frame = pd.DataFrame(rows, columns=["state", "where", "check", "evidence", "hint"])
+            tables.append(Table(frame, "problems and warnings", states=("state",)))
+        return tables
+
+    def describe_troubles(self) -> list[ShownFailure]:
+        """Return the rows of the second table as failures. After a problem, the last one states what holds."""
+        failures = [ShownFailure.of_finding(item, item.evidence) for item in reversed(self._list_troubles())]
+        if self.ok or not failures:
+            return failures
+        again = NextAction("Then check again", "runbook check SITE")
+        return [*failures[:-1], *conclude(failures[-1:], "", ["this check has changed nothing"], [again])]
+
+    def _list_troubles(self) -> list[Finding]:
+        """Return problems, warnings and unknowns: one finding for equal hosts, with its check as the cause."""
+        troubles = []
+        local = {Severity.PROBLEM: self.problems, Severity.WARNING: self.unused, Severity.UNKNOWN: ()}
+        for severity, problems in local.items():
+            for item in problems:
+                troubles.append(
+                    Finding("this machine", item.place, f"{item.field}: {item.message}", item.hint, severity)
+                )
             hosts: dict[tuple[str, str, str], list[str]] = {}
             for check, findings in self.checks.items():
                 for finding in findings:
                     if finding.severity is severity and (finding.cause or finding.evidence):
                         hosts.setdefault((check, finding.evidence, finding.hint), []).append(finding.subject)
-            rows += [(state, ", ".join(names), *texts) for texts, names in hosts.items()]
-        if rows:
-            frame = pd.DataFrame(rows, columns=["state", "where", "check", "evidence", "hint"])
-            tables.append(Table(frame, "problems and warnings", states=("state",)))
-        return tables
+            troubles += [Finding(", ".join(names), *texts, severity) for texts, names in hosts.items()]
+        return troubles
 
     @property
     def heading(self) -> str:

@@ -28,6 +28,7 @@ def failure_parts(error: Exception, site: Site, sections: Sequence[SectionHistor
     optional = {
         "hint": error.hint,
         "gate": parts.gate,
+        "is_way_on": parts.is_way_on,
         "state": [{"host": host, "text": text} for host, text in parts.state],
         "logs": [{"host": host, "text": text} for host, text in parts.logs],
         "findings": findings,

@@ -328,14 +328,14 @@ class History:
             for section in chapter.counted:
                 place = f"section {section.number}: " if section.number else ""
                 lines += [f"{place}{UNKNOWN}: {host}: {label}" for host, label in section.unknown]
-        return lines + self._describe_open_restarts()
+        return lines + self.describe_open_restarts()
 
     @property
     def awaits_rollback(self) -> bool:
         """Whether a rollback is due, and has not ended."""
         return any(restart["failed"] is not None for entry in self.undo_log.values() for restart in entry["restarts"])
 
-    def _describe_open_restarts(self) -> list[str]:
+    def describe_open_restarts(self) -> list[str]:
         """Return a line for each begun rollback, and each restart of a running daemon, not known to have ended."""
         lines = []
         for host, entry in self.undo_log.items():
@@ -353,7 +353,7 @@ class History:
         """The lines in which cut-off chapters state what they changed and what to do next, and the open restarts."""
         return [
             line for chapter in self.chapters for line in self._get_standing_if_cut_off(chapter)
-        ] + self._describe_open_restarts()
+        ] + self.describe_open_restarts()
 
     def _get_standing_if_cut_off(self, chapter: ChapterHistory) -> Sequence[str]:
         """Return a chapter's own account of its changes if it died or the rollout was stopped; otherwise ()."""

@@ -16,7 +16,7 @@ from runbook.engine.outcomes import Outcome
 from runbook.hosts.executions.views import folded
 from runbook.records import templates
 from runbook.records.briefing import approvals, gaps, next_command, notes, operations
-from runbook.records.briefing.failures import text as failure_text
+from runbook.records.briefing.failures import describe_run
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.coverage import Coverage
 from runbook.records.expected_gates import expected_approvals, may_ask_again
@@ -29,7 +29,7 @@ from runbook.records.notebook_outputs import outputs_of
 from runbook.records.report_changes import list_rows
 from runbook.records.section_history import describe_active_checks
 from runbook.records.timeline import timelines
-from runbook.views.excerpts import evidence
+from runbook.views.failure import PRINTED
 from runbook.views.findings import ComparedFinding, Finding, Severity, by_cause
 from runbook.views.values import diff_lines
 
@@ -49,21 +49,19 @@ def render(directory: Path, history: History) -> str:
 def _collect_overview(shown: ShownRecord) -> dict[str, Any]:
     """Return the values of the template for the first screen."""
     history, in_full = shown.history, replace(shown, verbose=True)
-    failures = failure_text.list_causes(shown)
+    failures = describe_run(shown)
     findings = _group_findings(history)
     expected = expected_approvals(history.current_sections)
     next_steps = [line.text for line in next_command.lines(shown)]
-    if failures and (command := failure_text.next_command(shown, failures)):
-        next_steps.append(command)
     unfinished = [line.text for line in notes.unfinished(shown)]
     remarks = [line.text for line in (*gaps.lines(in_full), *notes.lines(in_full))]
     remarks += describe_active_checks(history.current_sections)
     return {
         "outcome": _describe_outcome(shown, findings),
         "failures": failures,
-        "failure_text": failure_text,
-        "evidence": evidence,
-        "unfinished": [*unfinished, *failure_text.merge_unknown_results(shown), *history.unfinished],
+        "printed": PRINTED,
+        "fatal_gates": [gate for _, part in shown.sections for gate in part.refusals if part.failure.get("gate")],
+        "unfinished": [*unfinished, *history.unfinished],
         "verdict": list(operations.conclusion(shown)),
         "findings": findings,
         "expected": expected,

@@ -47,6 +47,8 @@ class FormatTraits:
     """A change is recorded with its values when it is sent. Otherwise they are read from the diff of its result."""
     hashes_notebook_code: bool
     """A plan and a resumed run are tied to the code of their notebooks. Otherwise, to the whole files."""
+    states_way_on: bool
+    """An operation that must not simply be repeated has recorded what to do instead."""
 
 
 @cache
@@ -65,6 +67,7 @@ def traits_of(number: int) -> FormatTraits:
         verifies_read_only_hosts=number >= 9,
         announces_values=number >= 10,
         hashes_notebook_code=number >= 10,
+        states_way_on=number >= 10,
     )
 
 

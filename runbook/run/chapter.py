@@ -31,7 +31,7 @@ from runbook.engine.modes import Mode
 from runbook.errors import RENEW, ApplyFailed, CheckFailed, ParameterError, Problem, StepFailed
 from runbook.hosts.executions.execution import OWN_READING
 from runbook.run.launcher import Launcher
-from runbook.run.open_chapter import opening
+from runbook.run.open_chapter import failures, opening
 from runbook.run.open_chapter.calls import SectionMethod, describe_unknown_cell
 from runbook.run.open_chapter.inputs import refuse_ended_run
 from runbook.run.open_chapter.run import ChapterRun
@@ -151,6 +151,7 @@ class Chapter:
         LockUnavailable, before a record is begun; RecordError if the journal cannot be written; and what
         `examine_site` raises.
         """
+        failures.install()
         optional = {"plan": plan, "approve": approve, "approve_all": approve_all, "reason": reason}
         given = {name: value for name, value in optional.items() if value is not None}
         arguments |= {name: value for name, value in given.items() if cls._has_argument(name)}

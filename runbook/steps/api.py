@@ -248,9 +248,7 @@ class _Attempt[Client, State]:
     def record_failure(self, error: RunbookError) -> ApplyResult:
         """Record the step as unreachable or failed, and return that result."""
         status = Status.UNREACHABLE if isinstance(error, SILENT) else Status.FAILED
-        if not self._change:
-            return self.record(status, str(error), blamed=error.blamed)
-        return self.record(status, f"{self._change.summary}: {error}", self._change.diff, blamed=error.blamed)
+        return self.record(status, str(error), self._change.diff if self._change else "", blamed=error.blamed)
 
     def record(
         self,

@@ -13,6 +13,7 @@ lazy from rich.console import Console, ConsoleOptions, RenderResult
 from runbook._util.html_text import html
 from runbook.views.cells import to_typed
 from runbook.views.marks import MARKS
+from runbook.views.next_action import NextAction
 from runbook.views.tables import Table
 lazy from runbook._util.wording import plural
 
@@ -112,6 +113,12 @@ class Finding:
     def summary(self) -> str:
         """The finding on one line, without its hint."""
         return ": ".join(filter(None, [self.subject, self.cause, self.evidence]))
+
+    @property
+    def next_action(self) -> NextAction:
+        if not self.command:
+            return NextAction.of_hint(self.hint)
+        return NextAction(self.hint, self.command, self.command_host)
 
     @property
     def next_step(self) -> str:

@@ -19,12 +19,14 @@ class Line:
     """A line at a level of indentation. `style` is one of rich; the text must be clear without it.
 
     A `literal` line, such as a command or a row of a diff, is left to the terminal to wrap: it is copied as one line.
+    `hang` is the column, counted from its indentation, in which the further rows of a wrapped line begin.
     """
 
     text: str = ""
     depth: int = 0
     style: str = ""
     literal: bool = False
+    hang: int = 0
 
 
 def paragraphs(*blocks: Iterable[Line]) -> list[Line]:
@@ -45,7 +47,7 @@ def fitted(lines: Iterable[Line], width: int) -> Iterator[Text]:
             if line.literal or cell_len(text) <= width:
                 yield Text(text, line.style)
             else:
-                yield from (Text(row, line.style) for row in _wrap_text(text, width))
+                yield from (Text(row, line.style) for row in _wrap_text(text, width, line))
 
 
 def plain(lines: Iterable[Line], width: int) -> list[str]:
@@ -53,9 +55,11 @@ def plain(lines: Iterable[Line], width: int) -> list[str]:
     return [text.plain for text in fitted(lines, width)]
 
 
-def _wrap_text(text: str, width: int) -> Iterator[str]:
-    """Break a text between words. Further rows are indented by one more level."""
+def _wrap_text(text: str, width: int, line: Line) -> Iterator[str]:
+    """Break the text of a line between words. Further rows begin at its `hang`, or one level deeper."""
     margin = " " * (len(text) - len(text.lstrip(" "))) + INDENT
+    if line.hang:
+        margin = INDENT * line.depth + " " * line.hang
     row = ""
     for blanks, word in _WORD.findall(text):
         if row and cell_len(row + blanks + word) > width:

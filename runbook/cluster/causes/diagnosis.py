@@ -25,6 +25,7 @@ from runbook.hosts.ssh import silence
 from runbook.site import Role, Site
 from runbook.views.findings import ApplyCommand, Finding, Findings, Severity
 from runbook.views.headroom import Gauge
+from runbook.views.next_action import fill_in_site
 lazy from runbook.engine.hosts import Hosts
 
 NOT_EXAMINED = KnownCause(
@@ -70,7 +71,7 @@ class Diagnosis:
     def findings(self, subject: str) -> Findings:
         """Return the roots and the risks, under a heading. The evidence of a root ends with what it explains."""
         roots = (
-            replace(root, evidence=f"{root.evidence}\n{explains(consequences)}") if consequences else root
+            replace(root, evidence=f"{root.evidence}\neffects: {name_effects(consequences)}") if consequences else root
             for root, consequences in self.roots.items()
         )
         return Findings(subject, (*roots, *self.risks))
@@ -276,12 +277,12 @@ class _Run:
         return placed
 
 
-def explains(consequences: Iterable[Finding]) -> str:
-    """Return the line that names the first consequences of a root."""
+def name_effects(consequences: Iterable[Finding]) -> str:
+    """Name the first consequences of a root."""
     titles = list(dict.fromkeys(finding.title for finding in consequences))
     if len(titles) > 2:
         titles[2:] = [f"and {len(titles) - 2:,} more"]
-    return f"explains: {'; '.join(titles)}"
+    return "; ".join(titles)
 
 
 def for_site(finding: Finding, site: Site) -> Finding:
@@ -293,13 +294,11 @@ def for_site(finding: Finding, site: Site) -> Finding:
     if hosts_option and any(host.read_only and host.name == hosts_option[1] for host in site.hosts):
         finding = replace(finding, hint=f"{finding.hint}. {hosts_option[1]} is read-only: do that by hand", command="")
 
-    def filled(text: str) -> str:
-        return re.sub(r"(?<= )SITE\b", lambda _: shlex.quote(str(site.file)), text)
-
-    command = filled(finding.command)
+    file = shlex.quote(str(site.file))
+    command = fill_in_site(finding.command, file)
     if isinstance(finding.command, ApplyCommand):
-        command = ApplyCommand(finding.command.chapter, finding.command.host, shlex.quote(str(site.file)))
-    return replace(finding, hint=filled(finding.hint), command=command)
+        command = ApplyCommand(finding.command.chapter, finding.command.host, file)
+    return replace(finding, hint=fill_in_site(finding.hint, file), command=command)
 
 
 def _attach_gauge(finding: Finding, gauge: Gauge) -> Finding:

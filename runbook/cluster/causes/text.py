@@ -1,10 +1,13 @@
 """A diagnosis as lines for a terminal."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from runbook._util.wording import first, plural
-from runbook.cluster.causes.diagnosis import Diagnosis, explains
+from runbook.cluster.causes.diagnosis import Diagnosis, name_effects
+from runbook.views.failure import ShownFailure
 from runbook.views.findings import Finding
+from runbook.views.lines import Line
 
 WIDTH = 240
 """The most characters of a line of evidence."""
@@ -25,15 +28,12 @@ def headline(finding: Finding) -> str:
     return f"{finding.severity.symbol} {finding.title} [{finding.id}]"
 
 
-def in_full(finding: Finding, consequences: Sequence[Finding] = ()) -> Iterator[str]:
-    """Yield a finding with one line of evidence, what it explains, its hint and its next command."""
-    yield headline(finding)
-    yield f"  evidence: {first_line(finding.evidence.strip())}"
+def in_full(finding: Finding, consequences: Sequence[Finding] = ()) -> Iterator[Line]:
+    """Return the lines of a finding: one of its evidence, the troubles that follow from it, and the next action."""
+    failure = ShownFailure.of_finding(finding, first_line(finding.evidence.strip()))
     if consequences:
-        yield f"  {explains(consequences)}"
-    yield f"  hint: {finding.hint}"
-    if finding.next_step:
-        yield f"  {finding.next_step}"
+        failure = replace(failure, evidence=[*failure.evidence, ("Effects", name_effects(consequences))])
+    return failure.lines()
 
 
 def in_brief(findings: Sequence[Finding]) -> Iterator[str]:

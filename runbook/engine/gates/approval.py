@@ -288,19 +288,13 @@ class Approval:
             return GateRefused("\n".join([*lines, f"this gate needs two persons: {problem.message}"]), problem.hint)
         lines += self._explain_ignored_approvals(request)
         if is_interactive():
-            return GateRefused("\n".join(lines), "the change was not made; run the cell again to be asked again")
-        lines.append(f"plan: {request.plan}")
+            return GateRefused("\n".join(lines), "to be asked again, run the cell again")
         if request.name == UNPLANNED:
             return GateRefused("\n".join(lines), "plan again, review the new plan, and apply that")
-        lists = "approvals" if request.name in GATES else "both own_gates and approvals"
-        add = f"add '{request.name}' to {lists} in the parameters"
-        hint = f"run with --approve {request.name} or --yes, or {add},"
+        options = f"--approve {request.name}{' --reason TEXT' if self.require_reason else ''}"
         if self.has_parameters:
-            reason = " -r reason TEXT" if self.require_reason else ""
-            hint = f"pass the record of a new plan as -p plan RECORD, or run with -p approve {request.name}{reason},"
-        elif self.require_reason:
-            hint = f"run with --approve {request.name} --reason TEXT, or {add}, with a reason,"
-        return GateRefused("\n".join(lines), f"{hint} if you accept the consequences")
+            options = f"-p approve {request.name}{' -r reason TEXT' if self.require_reason else ''}"
+        return GateRefused("\n".join(lines), f"if you accept the consequences, run again with {options}")
 
     def _explain_ignored_approvals(self, request: GateRequest) -> Iterable[str]:
         """For a refused request, yield why each approval that was given in advance does not count."""

@@ -46,7 +46,7 @@ HostCheck = Callable[[str], CheckOutcome]
 """Evaluates a claim about the host with a name."""
 
 _HINT_CORRECT = "correct the setting, then plan and apply again"
-_HINT_RESUME = "complete the rollback: run `runbook apply --resume RECORD`; in a notebook, rerun the cell"
+_HINT_RESUME = "complete the rollback: runbook apply --resume RECORD"
 _HINT_REPAIR = "repair the daemon on that host; `runbook status SITE` shows what it lacks"
 
 

@@ -4,8 +4,7 @@ A *turn* is one pass. It begins with a note on the host (`turn.py`), and ends wh
 ends the turns of its own hosts, and refuses beside any other. It cannot read the note of a host that is unreachable.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
 from functools import partial
 
 from msgspec.structs import replace
@@ -16,7 +15,7 @@ from runbook.engine.checks import CheckOutcome, Precondition, require
 from runbook.engine.gates.limit import part_of_a_change
 from runbook.engine.modes import Mode, Status
 from runbook.engine.results import StepResult
-from runbook.errors import RunbookError, StepFailed
+from runbook.errors import StepFailed
 from runbook.hosts.facts.files import text_of
 from runbook.operations.drain.command import refuse_running_commands
 from runbook.operations.drain.plan import DrainPlan
@@ -34,8 +33,6 @@ from runbook.site.roles import CLUSTER_ROLES
 
 class MaintenanceOperation(SlaveOperation):
     """An operation that may reboot hosts. A subclass decides which hosts are due, and defines `_maintain`."""
-
-    _out_of_service = ""  # what a failure must tell of the host whose turn has begun
 
     def _maintain(self, host: HostParameters) -> None:
         """Do the work on a drained host, if `_list_preconditions` hold. Outside apply mode, only record it."""
@@ -77,14 +74,13 @@ class MaintenanceOperation(SlaveOperation):
             if self.mode is Mode.APPLY and host is not due[0]:
                 self._require_safe_reboot(host)
                 self._review([host])
-            with self._stating_what_is_left():
-                if "mesos_slave" in host.roles:
-                    plans.append(self._drain_slave(self.site, host, partial(self._begin_turn, host)))
-                else:
-                    self._begin_turn(host)
-                self._maintain(host)
-                if self.mode is Mode.APPLY:
-                    self._end_turn(host)
+            if "mesos_slave" in host.roles:
+                plans.append(self._drain_slave(self.site, host, partial(self._begin_turn, host)))
+            else:
+                self._begin_turn(host)
+            self._maintain(host)
+            if self.mode is Mode.APPLY:
+                self._end_turn(host)
         return plans
 
     def _refuse_other_maintenance(self, hosts: Sequence[HostParameters], turns: Mapping[HostParameters, Turn]) -> None:
@@ -136,9 +132,8 @@ class MaintenanceOperation(SlaveOperation):
             summary = "an earlier run has not ended its turn: prove that it is back, and return it"
             StepResult(host.name, "maintenance", Status.WOULD_CHANGE, summary).record()
             return
-        with self._stating_what_is_left():
-            self._set_out_of_service(host)
-            self._end_turn(host)
+        self._set_out_of_service(host)
+        self._end_turn(host)
 
     def _end_turn(self, host: HostParameters) -> None:
         """Prove that a host is back, return its slave, wait for the apps, and remove the note.
@@ -159,26 +154,13 @@ class MaintenanceOperation(SlaveOperation):
                 self._set_out_of_service(host, is_returned=True)
                 require(turn.list_cluster_claims(self.site, self._deadline))
                 Turn.abandon(hosts)
-        self._out_of_service = ""
         record_standing()
 
     def _set_out_of_service(self, host: HostParameters, *, is_returned: bool = False) -> None:
-        """Keep and record the state in which a failure or a kill would leave the host, and the ways on."""
-        state, way_out = "is not proved to be back", f"remove {TURN} there"
+        """Record the state in which a failure or a kill would leave the host, and the ways on."""
+        state, way_out = "is not proved to be back", f"remove the file {TURN} there"
         if "mesos_slave" in host.roles:
             state = "is in service, but the cluster has not recovered" if is_returned else "stays drained"
-            way_out = f"run the operation return_slaves for {host.name}"
-        self._out_of_service = f"{host.name} {state}. To continue, repeat this command. To give up its turn, {way_out}"
-        record_standing(self._out_of_service)
-
-    @contextmanager
-    def _stating_what_is_left(self) -> Iterator[None]:
-        """Add the state of the host whose turn it is to the hint of an error."""
-        self._out_of_service = ""
-        try:
-            yield
-        except RunbookError as error:
-            if self._out_of_service:
-                error.hint = ". ".join(filter(None, [error.hint, self._out_of_service]))
-                error.keeps_hint = True
-            raise
+            way_out = f"run `runbook operate return_slaves SITE -p hosts={host.name} --mode apply`"
+        lines = f"{host.name} {state}", f"to give up its maintenance, {way_out}"
+        record_standing(*lines, hint="to finish its maintenance, repeat the operation")

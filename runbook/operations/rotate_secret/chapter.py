@@ -242,7 +242,8 @@ class RotateSecret(Operation):
         """Return the old value of a password; None if it is not rotated. Raises StepFailed before the approval."""
         self._require_review()
         if password in self._old and self.mode is Mode.APPLY:
-            record_standing("the rotation has not finished: keep the old and the new values, and repeat this operation")
+            state = "the rotation has not finished, so either the old or the new password may be in force"
+            record_standing(state, hint="keep both values, and repeat the operation")
         return self._old.get(password)
 
     def _resolve_new(self, password: Password) -> Secret:

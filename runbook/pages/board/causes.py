@@ -1,5 +1,6 @@
 """The root causes at the top of the board, as `runbook status` finds them."""
 
+import re
 from collections.abc import Callable
 from dataclasses import replace
 from importlib.resources import files
@@ -57,4 +58,4 @@ def _advise(finding: Finding) -> str:
     """Return the way out of a finding, without the advice to open the board."""
     if finding.command.startswith(f"{_COMMAND} "):
         finding = replace(finding, command="")
-    return finding.way_out.replace(f" in `{_COMMAND}`", "")
+    return re.sub(rf" in `{_COMMAND}[^`]*`", "", finding.way_out)

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from runbook.records.briefing.shown import ShownRecord
+from runbook.views.failure import drop_ids, format_actions, label_lines
 from runbook.views.findings import Finding, Severity, by_cause
 from runbook.views.lines import Line, plain
 from runbook.views.marks import MARKS
@@ -48,7 +49,7 @@ def _format_cause(record: ShownRecord, group: Sequence[Finding]) -> list[Line]:
     entry = [heading(record, group)]
     most = len(group) if record.verbose else SHOWN[group[0].severity]
     if most:
-        entry += details(group, most)
+        entry += details(record, group, most)
     return entry
 
 
@@ -71,16 +72,13 @@ def heading(record: ShownRecord, group: Sequence[Finding], label: str = "") -> L
     return Line(f"{mark.symbol} {text}", style=mark.tone.style)
 
 
-def details(group: Sequence[Finding], most: int) -> Iterator[Line]:
+def details(record: ShownRecord, group: Sequence[Finding], most: int) -> Iterator[Line]:
     """Yield the distinct evidence, hints and commands of the first `most` findings; differing evidence by subject."""
     shown = group[:most]
     is_shared = len({finding.evidence for finding in group}) == 1
-    texts = []
-    for finding in shown:
-        subject = "" if is_shared else finding.subject
-        texts.append(Line(": ".join(filter(None, [subject, finding.evidence])), 1))
+    subjects = {finding: "" if is_shared else finding.subject for finding in shown}
+    texts = [": ".join(filter(None, [subjects[finding], drop_ids(finding.evidence)])) for finding in shown]
     if others := {finding.evidence for finding in group} - {finding.evidence for finding in shown}:
-        texts[-1] = Line(f"{texts[-1].text} (and {len(others):,} more)", 1)
-    texts += (Line(f"hint: {finding.hint}", 1) for finding in shown if finding.hint)
-    texts += (Line(finding.next_step, 1, literal=True) for finding in shown)
-    yield from (line for line in dict.fromkeys(texts) if line.text)
+        texts[-1] += f" (and {len(others):,} more)"
+    yield from label_lines("Evidence", (Line(text) for text in dict.fromkeys(texts) if text))
+    yield from format_actions(dict.fromkeys(finding.next_action.on_site(record.site_argument) for finding in shown))

@@ -79,11 +79,11 @@ def _format_groups(record: ShownRecord, groups: Sequence[Sequence[ComparedFindin
         finding = group[0]
         entry = [findings.heading(record, group, _format_news_label(group))]
         if record.verbose:
-            entry += _format_details(group, len(group))
+            entry += _format_details(record, group, len(group))
         elif finding.is_news and finding.raises_alarm:
-            entry += _format_details(group, _ALARMS_SHOWN)
+            entry += _format_details(record, group, _ALARMS_SHOWN)
         elif finding.is_news or finding.severity is Severity.NOTE:
-            whole = [*entry, *_format_details(group, findings.SHOWN[finding.severity])]
+            whole = [*entry, *_format_details(record, group, findings.SHOWN[finding.severity])]
             if rows + len(plain(whole, WIDEST)) <= findings.ROWS:
                 entry = whole
         rows += len(plain(entry, WIDEST))
@@ -108,9 +108,9 @@ def _round_age(seconds: float) -> float:
     return round(seconds / day) * day
 
 
-def _format_details(group: Sequence[ComparedFinding], most: int) -> list[Line]:
+def _format_details(record: ShownRecord, group: Sequence[ComparedFinding], most: int) -> list[Line]:
     remarks = dict.fromkeys(finding.remark for finding in group if finding.remark)
-    return [*findings.details(group, most), *(Line(f"accepted_warnings: {remark}", 1) for remark in remarks)]
+    return [*findings.details(record, group, most), *(Line(f"accepted_warnings: {remark}", 1) for remark in remarks)]
 
 
 def _name_briefly(record: ShownRecord, group: Sequence[Finding]) -> str:

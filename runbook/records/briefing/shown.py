@@ -1,5 +1,6 @@
 """A record together with the options for showing it, which every part of a briefing takes."""
 
+import json
 import shlex
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -40,6 +41,11 @@ class ShownRecord:
         """The runs of sections that count for the outcome, each with its chapter."""
         return [(chapter, section) for chapter in self.history.chapters for section in chapter.counted]
 
+    @cached_property
+    def addresses(self) -> dict[str, str]:
+        """The address of each host by its name."""
+        return {host["name"]: host.get("address", "") for host in self.history.opened["parameters"]["hosts"]}
+
     @property
     def argument(self) -> str:
         """The record as an argument of a command."""
@@ -64,13 +70,18 @@ class ShownRecord:
         return str(file)
 
     def command(self, mode: Mode) -> str:
-        """Return the command that runs the same chapters on the same hosts, in this mode."""
+        """Return the command that runs the same chapters on the same hosts, or the same operation, in this mode."""
         options = self.history.request
-        words = [f"--{name} {shlex.quote(str(options[name]))}" for name in _SELECTION if options.get(name)]
+        selection = () if self.history.operation else _SELECTION
+        words = [f"--{name} {shlex.quote(str(options[name]))}" for name in selection if options.get(name)]
         notebooks = options.get("notebooks")
         if notebooks and Path(notebooks).resolve() != upwards("notebooks").resolve():
             directory = "NOTEBOOKS" if self.in_report else shlex.quote(notebooks)
             words.append(f"--notebooks {directory}")
+        if operation := self.history.operation:
+            words += (f"-p {_format_argument(*item)}" for item in self.history.arguments.items())
+            words += [f"--mode {mode}"] if mode is not Mode.PLAN else []
+            return " ".join([f"runbook operate {operation}", self.site_argument, *words])
         # The option makes a plan, and so its apply, repeat the drills. A verify has not asked for that.
         if options.get("active_checks") and (self.history.mode, mode) != (Mode.VERIFY, Mode.PLAN):
             words.append("--active-checks")
@@ -81,6 +92,11 @@ class ShownRecord:
         if self.verbose:
             return ", ".join(outcomes.in_order(names, self.history.hosts))
         return name_hosts(names, self.history.hosts)
+
+
+def _format_argument(name: str, value: object) -> str:
+    """Return a parameter of an operation as `-p` takes it. JSON is also YAML."""
+    return shlex.quote(f"{name}={value if isinstance(value, str) else json.dumps(value)}")
 
 
 def name_hosts(names: Iterable[str], of_site: Sequence[str]) -> str:

@@ -54,12 +54,13 @@ def parts(state: LiveState) -> Markup:
     return _wrap_in_div(table.format_html())
 
 
-def final(left: Iterable[Part]) -> Markup:
-    """Return HTML for the final results of these calls and checks."""
+def final(left: Iterable[Part], *, is_folded: bool = False) -> Markup:
+    """Return HTML for the final results of these calls and checks. Fold them above a failure, which has the news."""
     left = list(left)
     result = _merge_calls(left)
     steps = result._repr_html_() if result else Markup()
-    return _wrap_in_div(steps, _render_checks([part for part in left if isinstance(part, CheckResult)]))
+    content = _wrap_in_div(steps, _render_checks([part for part in left if isinstance(part, CheckResult)]))
+    return html(t"<details><summary>Steps and checks</summary>{content}</details>") if is_folded else content
 
 
 def final_text(left: Iterable[Part]) -> str:
@@ -118,14 +119,15 @@ def _render_upload(event: Event) -> Markup:
 
 
 def _render_checks(checks: list[CheckResult]) -> Markup:
-    """Return the checks as a collapsible list headed by their count. It is expanded if any check does not hold."""
+    """Return the checks as a collapsible list headed by their count. Those that do not hold are in view."""
     if not checks:
         return Markup()
     order = [Verdict.FAILS, Verdict.NOT_EVALUATED, Verdict.HOLDS]
     worst = min(checks, key=lambda check: order.index(check.verdict))
     heading = html(t"{_render_symbol(worst)} checks: {describe_checks(check.verdict_text for check in checks)}")
-    opened = " open" if worst.verdict is Verdict.FAILS else ""
-    return html(t"<details{opened}><summary>{heading}</summary>{[_render_check(check) for check in checks]}</details>")
+    failed = [_render_check(check) for check in checks if check.verdict is Verdict.FAILS]
+    others = [_render_check(check) for check in checks if check.verdict is not Verdict.FAILS]
+    return html(t"<details><summary>{heading}</summary>{others}</details>{failed}" if others else t"{heading}{failed}")
 
 
 def _render_check(check: CheckResult) -> Markup:

@@ -13,7 +13,7 @@ from runbook import events
 from runbook._util.interactive import is_interactive, is_kernel
 from runbook.engine.modes import Mode
 from runbook.engine.results import ApplyResult
-from runbook.errors import ResultError
+from runbook.errors import DriftFound, ResultError, RunbookError
 from runbook.hosts.executions import views as execution_views
 from runbook.hosts.executions.execution import ExecutionLog
 from runbook.run.live import markup
@@ -106,7 +106,8 @@ class LiveView:
         if isinstance(error, ResultError) and error.result is not None:
             error.displayed = len(self._state.not_in([error.result])) < len(self._state.parts)
         if unshown or self._parts.shown:
-            self._parts.show(markup.final(unshown) if unshown else "", markup.final_text(unshown))
+            is_folded = isinstance(error, RunbookError) and not isinstance(error, DriftFound)
+            self._parts.show(markup.final(unshown, is_folded=is_folded) if unshown else "", markup.final_text(unshown))
         if self._status.shown:
             seconds = time.monotonic() - self._began
             self._status.show(markup.ended(seconds), f"finished in {seconds:.0f} s")

@@ -37,7 +37,7 @@ class SectionDiagnosis:
         self._has_reported_silence = False
 
     def call[Result](self, section: str, method: Callable[[], Result]) -> Result:
-        """Return `method()`. If a step or check fails, diagnose it, display the causes, and raise the error with them.
+        """Return `method()`. If a step or check fails, diagnose it, and raise the error with the causes.
 
         In `verify` mode, failed steps raise nothing: the results of all hosts are returned.
         """
@@ -55,7 +55,9 @@ class SectionDiagnosis:
                 raise
             if self.chapter.mode is Mode.APPLY:
                 findings = without_failed_apply(findings, self.chapter.number, self.chapter.hosts().targets)
-            display(findings)
+            explanation: object = findings
+            if not isinstance(explanation, Findings):  # an own chapter's table: the failure itself shows only findings
+                display(explanation)
             raise error.explained(findings, RERUN) from error
 
     def explain(self, section: str, error: ApplyFailed | CheckFailed) -> Findings | None:

@@ -84,7 +84,7 @@ class OwnCells:
             section.error = section.drift = error.message
             emit_end(section, Outcome.DRIFT, seconds)
         elif isinstance(error, Exception):  # after an interrupt or sys.exit, no end is recorded, as for any section
-            section.error = str(error) or type(error).__name__
+            section.error, self._sections.last_error = str(error) or type(error).__name__, error
             parts = failure_parts(error, self._chapter.site, self._sections.started)
             emit_end(section, Outcome.FAILED, seconds, failure=parts)
 

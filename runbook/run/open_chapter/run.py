@@ -45,6 +45,7 @@ from runbook.run.launcher import Launcher
 from runbook.run.live.panels import LivePanels
 from runbook.run.open_chapter import ending, rolling_back
 from runbook.run.open_chapter.diagnosis import SectionDiagnosis
+from runbook.run.open_chapter.failures import FailureDisplay
 from runbook.run.open_chapter.inputs import Inputs
 from runbook.run.open_chapter.kept_facts import FactKeeping
 from runbook.run.open_chapter.own_cells import OwnCells
@@ -92,6 +93,7 @@ class ChapterRun:
         self.values = StoredValues(chapter, self.scope)
         self.facts = FactKeeping(chapter, self.scope, expects_reads=expects_reads)
         self.diagnosis = SectionDiagnosis(chapter, self.sections)
+        self.failures = FailureDisplay(self)
         self.panels = LivePanels()
         self.launcher = Launcher.detect(is_page=chapter.is_page)
         if self.launcher.supervisor is not None:
@@ -101,7 +103,7 @@ class ChapterRun:
         self._is_finished = False
         self._has_closed = False
         self._inputs: Inputs | None = None
-        self._ending: Summary | RunbookError | None = None  # what the last cell shows
+        self.ending: Summary | RunbookError | None = None  # what the last cell shows
         self._may_leave_files = False
         self._rolled_back: Sequence[StepEvent] = ()
         self._own_commands: list[str] = []
@@ -137,6 +139,7 @@ class ChapterRun:
         self._record = ChapterRecord(self.chapter, self.launcher, observe, inputs)
         self.chapter.directory = self._record.directory
         ChapterRun.open_chapter = self.chapter
+        FailureDisplay.last = self.failures
         NamedHosts.of_open_chapter = self.scope.hosts
         exit_handlers.register(self.chapter.close)
         self._record.write_start()
@@ -270,7 +273,7 @@ class ChapterRun:
         routes.use(self.reachable)
         section = SectionHistory(number, title, self.chapter.mode, call=call or self._name_block(number))
         self.itinerary.called.append(number)
-        recording = self.sections.recording(section, before_raising=self._close_if_batch)
+        recording = self.sections.recording(section, self._close_if_batch, self.failures.show_section)
         with silence.remembering(), recording, trace.reporting_waits():
             yield section
 
@@ -347,7 +350,7 @@ class ChapterRun:
         summary = self._record_outcome(is_abandoned=has_refused)
         summary = replace(summary, is_reviewable=self.launcher.standalone is not None and self._record.is_own)
         error = ending.find_error(self.chapter, summary)
-        self._ending = error or summary
+        self.ending = error or summary
         if error is not None and self.launcher.is_by_hand:  # a traceback could show the table only as text
             display(summary)
             error.displayed = True
@@ -429,12 +432,12 @@ class ChapterRun:
             cleanup.callback(setattr, self, "_has_closed", True)
             cleanup.callback(self._remembering.close)
             cleanup.callback(self._record.close)
-            cleanup.callback(lambda: self._record.keep_notebook(self._ending or error, is_left=is_left))
+            cleanup.callback(lambda: self._record.keep_notebook(self.ending or error, is_left=is_left))
             cleanup.callback(release)
             cleanup.callback(self.facts.end)
             cleanup.callback(self.panels.close)
             if is_left:
-                self._ending = self._record_outcome(is_abandoned=True)
+                self.ending = self._record_outcome(is_abandoned=True)
             self.own_cells.stop_counting()
             self._roll_back_untried_files()
             if reason := self._find_interruption():

@@ -13,8 +13,6 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 
-from IPython.display import display
-
 from runbook import events
 from runbook.engine import outcomes
 from runbook.engine.modes import Mode
@@ -25,6 +23,7 @@ from runbook.hosts.facts.cache import cache
 from runbook.hosts.ssh.silence import are_all_silent
 from runbook.records.failure_parts import failure_parts
 from runbook.records.section_history import SectionHistory, last_runs
+from runbook.run.open_chapter.failures import display_result
 lazy from runbook.run.chapter import Chapter
 
 
@@ -37,11 +36,15 @@ class ChapterMisused(RuntimeError):
 
 
 class SectionLog:
-    """The sections of one chapter. `started` has each run of a section in order, `running` the one in progress."""
+    """The sections of one chapter. `started` has each run of a section in order, `running` the one in progress.
+
+    `last_error` has ended the last section that did not end well.
+    """
 
     def __init__(self, chapter: Chapter) -> None:
         self.started: list[SectionHistory] = []
         self.running: SectionHistory | None = None
+        self.last_error: BaseException | None = None
         self._chapter = chapter
         self._began = 0.0
         self._adding = threading.Lock()
@@ -55,29 +58,35 @@ class SectionLog:
             )
 
     @contextmanager
-    def recording(self, section: SectionHistory, before_raising: Callable[[], None]) -> Iterator[None]:
+    def recording(
+        self, section: SectionHistory, before_raising: Callable[[], None], show: Callable[[RunbookError], None]
+    ) -> Iterator[None]:
         """Record the `with` block as `section`: emit its start, and its end with the outcome.
 
-        DriftFound is shown and suppressed. So is any other error in `plan` and `verify`, except RecordError and
-        ChapterMisused. In `apply` it is raised, after a call of `before_raising`. An interruption is always raised, and
-        no end is recorded for it.
+        DriftFound is shown and suppressed. In `plan` and `verify`, so is any other error, by `show`, except RecordError
+        and ChapterMisused. In `apply` it is raised, after a call of `before_raising`. An interruption is always raised,
+        and no end is recorded for it.
         """
         self._start_section(section)
         try:
             yield
         except DriftFound as drift:
             section.error = section.drift = drift.message
-            _display_error_result(drift)
+            display_result(drift)
             self._end_section(section, Outcome.DRIFT)
         except Exception as error:
-            section.error = str(error) or type(error).__name__
+            section.error, self.last_error = str(error) or type(error).__name__, error
             self._end_section(section, Outcome.FAILED, failure=failure_parts(error, self._chapter.site, self.started))
             if self._chapter.mode is Mode.APPLY or isinstance(error, RecordError | ChapterMisused):
                 before_raising()
                 raise
-            _show_section_error(section, error)
-        except BaseException:  # interrupted, or sys.exit: the section did not reach its end, so none is recorded
-            self.running = None
+            display_result(error)
+            if isinstance(error, RunbookError):
+                show(error)
+            else:
+                print(f"section {section.number} failed: {traceback.format_exc()}", end="", file=sys.stderr, flush=True)
+        except BaseException as stop:  # interrupted, or sys.exit: the section has no end to record
+            self.running, self.last_error = None, stop
             if self._chapter.mode is Mode.APPLY:
                 before_raising()
             raise
@@ -174,17 +183,3 @@ def _build_read_at_field() -> dict[str, str]:
         return {}
     oldest = datetime.fromtimestamp(min(cache.used), UTC)
     return {"read_at": oldest.isoformat(timespec="milliseconds").replace("+00:00", "Z")}
-
-
-def _show_section_error(section: SectionHistory, error: Exception) -> None:
-    """Show the error of a failed section without ending the notebook. An unexpected error gets its traceback."""
-    _display_error_result(error)
-    lines = [str(error)] if isinstance(error, RunbookError) else traceback.format_exception(error)
-    print(f"section {section.number} failed: {''.join(lines).rstrip()}", file=sys.stderr, flush=True)
-
-
-def _display_error_result(error: Exception) -> None:
-    """Display in the notebook the `result` that an error carries, unless it has none or it was displayed before."""
-    result = getattr(error, "result", None)
-    if result is not None and not getattr(error, "displayed", False):
-        display(result)

@@ -27,7 +27,7 @@ from runbook import own
 from runbook._util.paths import from_notebook
 from runbook.engine.modes import Mode
 from runbook.engine.outcomes import EXIT_STATUSES, Outcome
-from runbook.errors import LockHeld, LockUnavailable, RecordError
+from runbook.errors import LockHeld, LockUnavailable, RecordError, RunbookError
 from runbook.events import mask_event
 from runbook.hosts.facts.cache import FactStore
 from runbook.hosts.ssh import passwords, silence
@@ -81,7 +81,12 @@ def run(request: RolloutRequest) -> Finished:
             name=request.fleet["record"] if request.fleet else None,
             is_briefed=True,
         )
-        return _Rollout(request, prepared, recording, console, beside, stop).run()
+        try:
+            return _Rollout(request, prepared, recording, console, beside, stop).run()
+        except RunbookError as error:
+            if request.mode is Mode.APPLY:
+                error.now = f"the run has stopped, and may have made changes. Its record is {recording.directory}"
+            raise
 
 
 def rollout(

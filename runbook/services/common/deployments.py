@@ -83,12 +83,12 @@ def _check_instance(site: Site, host: HostParameters) -> CheckOutcome:
         return _build_unknown_outcome(f"marathon on {host.name} answered {answer.status} {answer.excerpt()}")
     if not deployments:
         return CheckOutcome(True, "Marathon lists none")
-    running = [f"{item['id']} of {', '.join(item.get('affectedApps') or ['no app'])}" for item in deployments]
+    running = [f"{', '.join(item.get('affectedApps') or ['no app'])} ({item['id']})" for item in deployments]
     hint = (
-        "wait until it ends: a change of Marathon's leader can leave it stuck; if it cannot end, cancel it, which ends "
-        f"no task: curl -X DELETE '{url}/v2/deployments/{deployments[0]['id']}?force=true'"
+        "wait until it ends, because a change of Marathon's leader can leave it stuck. If it cannot end, roll it back "
+        "in `runbook board SITE`"
     )
-    return CheckOutcome(False, f"running: {first(running, 5)}", hint=hint)
+    return CheckOutcome(False, f"Marathon is deploying {first(running, 5)}", hint=hint)
 
 
 def _build_unknown_outcome(reason: str) -> CheckOutcome:

@@ -153,7 +153,7 @@ LOST = define_app_cause(
 FAILS = _define_own_end(
     "tasks-fail",
     "tasks fail",
-    "correct the command, settings or image of {app}; the board shows stdout and stderr of its ended tasks",
+    "correct the command, settings or image of {app}",
     "d2iq-archive/marathon#2790",
 )
 FAILURES = (*REVEALED, KILLED, NO_COMMAND, NO_EXECUTOR, LOST, FAILS)
@@ -183,7 +183,7 @@ def explain_failure(
         output = output.rpartition("stderr = ")[2]  # without the command, which is long
         evidence = f"{failure['state']}: pull of {values['image']}: {output} ({failure['taskId']}){note}"
         return _find_pull_cause(output).finding(failure["host"], evidence, involves=(), severity=None, **values)
-    printed = [line.strip() for line in stderr if line.strip() and not _OF_MESOS.match(line)]
+    printed = list_printed(stderr)
     if cause in lines_by_cause and cause.pattern and not cause.search(message):
         evidence = f"{failure['state']}: {lines_by_cause[cause]}"
     else:
@@ -193,6 +193,11 @@ def explain_failure(
     return cause.finding(
         failure["host"], f"{evidence} ({failure['taskId']}){note}", involves=(), severity=None, **values
     )
+
+
+def list_printed(stderr: Sequence[str]) -> list[str]:
+    """Return the lines of a task's stderr that the app itself has written."""
+    return [line.strip() for line in stderr if line.strip() and not _OF_MESOS.match(line)]
 
 
 def name_cause(state: str, message: str) -> str:

@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 
 from runbook.engine.typed_events import GateEvent
 from runbook.records.journal import Entry
+from runbook.views.next_action import NextAction
 
 
 @dataclass
@@ -16,9 +17,11 @@ class Failure:
     logs: what programs printed on the first of the `hosts`.
     state: pairs of a host and what became of it. parameters: as `runbook.site.suspects.Suspect`.
     error_hints: those of the errors that ended its sections, such as the way on after a rollback.
-    command: the next command of a finding, with its place.
+    evidence, action, found_in: of a finding; the last are the places whose failure it may explain.
+    causes: the findings that explain this failure.
     varies: whether the texts of the other hosts differ from these, as in a name or an address.
     is_unanswered: it is a step that got no answer. is_dead_host: it is the finding that its hosts do not answer.
+    is_way_on: as in `ErrorParts`.
     blamed, keeps_hint: as in `CheckOutcome`. keeps_message: the message is shown even if a dead host explains it.
     is_of_old_format: its record lacks these three, so they are derived from its texts (`upgrade.py`).
     """
@@ -35,7 +38,11 @@ class Failure:
     parameters: list[Entry] = field(default_factory=list)
     error_hints: list[str] = field(default_factory=list)
     gate: GateEvent | None = None
-    command: str = ""
+    evidence: str = ""
+    action: NextAction = field(default_factory=NextAction)
+    found_in: list[str] = field(default_factory=list)
+    causes: list[Failure] = field(default_factory=list)
+    is_way_on: bool = False
     varies: bool = False
     is_unanswered: bool = False
     is_dead_host: bool = False
@@ -55,13 +62,15 @@ class Failure:
         if other.hint and (not self.hint or (other.steps and not self.steps)):
             self.hint, self.keeps_hint = other.hint, other.keeps_hint
         if self.hosts and other.hosts and self.hosts[0] not in other.hosts:
-            self.varies |= (self.message, self.command) != (other.message, other.command)
+            self.varies |= (self.message, self.evidence, self.action) != (other.message, other.evidence, other.action)
             self.varies |= self.hosts[0] in self.hint and self.hint != other.hint
         if self.blamed and other.blamed:
             self.blamed |= other.blamed
         else:
             self.blamed = frozenset()
         self.hosts += other.hosts
+        self.is_way_on |= other.is_way_on
+        self.found_in += other.found_in
         self.places += other.places
         self.steps += other.steps
         self.claims += other.claims

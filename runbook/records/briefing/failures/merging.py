@@ -54,6 +54,25 @@ def group_by_dead_host(failures: Sequence[Failure], addresses: Mapping[str, str]
     return remaining
 
 
+def attach_causes(failures: Sequence[Failure]) -> list[Failure]:
+    """Move each finding into the failed check that it explains, and return the remaining failures.
+
+    The first finding's action replaces the check's hint, which knew only the symptom.
+    """
+    remaining = []
+    for finding in failures:
+        symptoms = (other for other in failures if other.claims and not (other.logs or other.found_in))
+        symptom = next((other for other in symptoms if set(other.places) & set(finding.found_in)), None)
+        if symptom is None or finding.claims or finding.is_dead_host:
+            remaining.append(finding)
+            continue
+        symptom.causes.append(finding)
+        if finding.action and not (symptom.action or symptom.is_way_on):
+            symptom.action = finding.action
+            symptom.hint = symptom.hint if symptom.keeps_hint else ""
+    return remaining
+
+
 def _find_explanation(failure: Failure, findings: Sequence[Failure], addresses: Mapping[str, str]) -> Failure | None:
     """Return the dead-host finding that covers all hosts a failure blames, or None. Sets `blamed` in old records."""
     if failure.is_dead_host or failure.logs or not (failure.claims or failure.is_unanswered):
@@ -77,7 +96,7 @@ def _is_another_gate(failure: Failure, cause: Failure) -> bool:
 
 def _build_cause_keys(failure: Failure, addresses: Mapping[str, str]) -> list[str]:
     """Return the texts that identify a cause: without times, also without its host, and with `HOST: ` in front."""
-    text = _TIME.sub("", failure.message + evidence(*failure.logs))
+    text = _TIME.sub("", failure.message + failure.evidence + evidence(*failure.logs))
     own = {name for host in failure.hosts if host in addresses for name in (host, addresses[host])}
     anonymous = _NAME.sub(lambda name: "HOST" if name[0] in own else name[0], text)
     return [text, anonymous, *(f"{host}: {text}" for host in failure.hosts)]

@@ -16,10 +16,12 @@ from runbook.errors import HINT, RERUN, RUN_AGAIN
 from runbook.records import upgrade
 from runbook.records.briefing.failures.failure import Failure
 from runbook.records.briefing.shown import ShownRecord
+from runbook.records.changes import Result
 from runbook.records.history import NO_END, ChapterHistory
 from runbook.records.section_history import SectionHistory
 from runbook.views.excerpts import SHORT, evidence
 from runbook.views.findings import DEAD_HOST_ID, Finding, Severity
+from runbook.views.next_action import NextAction
 
 _CELL = re.compile(r"^cell \d+ \(.*?\): ")
 """How older records begin the reason why a chapter died."""
@@ -30,11 +32,15 @@ def failures_of(record: ShownRecord) -> Iterator[Failure]:
     history = record.history
     for chapter in history.chapters:
         if chapter.outcome.is_failure:
-            for section in chapter.counted:
-                yield from _read_section_failures(record, chapter, section)
-            yield from _read_chapter_ending(record, chapter)
+            yield from read_chapter_failures(record, chapter)
     for reason in dict.fromkeys(filter(None, [history.interruption, history.stopped])):
         yield _parse_error_text(reason)
+
+
+def read_chapter_failures(record: ShownRecord, chapter: ChapterHistory) -> Iterator[Failure]:
+    for section in chapter.counted:
+        yield from read_section_failures(record, chapter, section)
+    yield from _read_chapter_ending(record, chapter)
 
 
 def _parse_error_text(text: str) -> Failure:
@@ -78,7 +84,7 @@ def _read_chapter_ending(record: ShownRecord, chapter: ChapterHistory) -> Iterat
         yield failure
 
 
-def _read_section_failures(record: ShownRecord, chapter: ChapterHistory, section: SectionHistory) -> list[Failure]:
+def read_section_failures(record: ShownRecord, chapter: ChapterHistory, section: SectionHistory) -> list[Failure]:
     """Return a section's failures, from its steps, checks, error and findings, each with its place."""
     failures = list(_read_event_failures(section, set(record.history.hosts)))
     if section.outcome is Outcome.FAILED and (error := _build_error_failure(section, failures)):
@@ -86,9 +92,11 @@ def _read_section_failures(record: ShownRecord, chapter: ChapterHistory, section
     if not failures:
         return []
     _attach_error_parts(section, failures)
-    failures[-1].state += _list_unchanged_hosts(chapter, section, set(record.history.hosts))
+    section_place = _name_place(chapter, section)
+    if any(change.result is not Result.ROLLED_BACK for change in record.changes):  # otherwise that holds for all
+        failures[-1].state += _list_unchanged_hosts(chapter, section, set(record.history.hosts))
     for failure in failures:
-        failure.places = [_name_place(chapter, section)]
+        failure.places = [section_place]
         if not chapter.traits.names_blamed_hosts:
             failure.is_of_old_format = True
             failure.blamed = upgrade.find_blamed(failure, record.history.hosts)
@@ -96,7 +104,9 @@ def _read_section_failures(record: ShownRecord, chapter: ChapterHistory, section
     sequels = []
     if not record.verbose and _has_only_earlier_causes(record, chapter, findings):
         sequels = [failure for failure in failures if _may_be_sequel(failure, record.history.hosts)]
-    failures = _add_related_findings(record, [failure for failure in failures if failure not in sequels], findings)
+    failures = _add_related_findings(
+        record, [failure for failure in failures if failure not in sequels], findings, section_place
+    )
     if sequels:
         failures[-1].sequels += [name for failure in sequels for name in (*failure.claims, *failure.steps)]
     return failures
@@ -172,14 +182,18 @@ def _attach_error_parts(section: SectionHistory, failures: Sequence[Failure]) ->
     parts, last = section.failure, failures[-1]
     for log in parts.get("logs", ()):
         failure = next((failure for failure in failures if log["host"] in failure.hosts), last)
-        failure.hosts = failure.hosts or [log["host"]]
+        if not parts.get("is_way_on"):
+            failure.hosts = failure.hosts or [log["host"]]
         failure.logs.append(log["text"])
+        if parts.get("state") and not parts.get("is_way_on") and _drop_generic_hint(parts.get("hint")):
+            failure.hint = ""  # a rollback has overtaken the hint of the symptom
     logs = set(filter(None, map(_get_long_output, section.steps)))
     for item in parts.get("state", ()):
         text = item["text"]
         for log in logs:
             text = text.replace(log, evidence(log))
         last.state.append((item["host"], text))
+    last.is_way_on = parts.get("is_way_on", False)
     last.parameters += parts.get("parameters", ())
     last.error_hints.append(_drop_generic_hint(parts.get("hint")))
 
@@ -204,9 +218,10 @@ def _read_diagnosis(record: ShownRecord, chapter: ChapterHistory, section: Secti
     for result in record.history.results:
         if (result["chapter"], result["title"]) == (chapter.number, "Causes"):
             rows += result["rows"]
-    findings = []
+    findings, names = [], {address: name for name, address in record.addresses.items() if address}
     for row in rows:
         finding = replace(Finding.from_row(row), involves=tuple(row.get("involves", ())))
+        finding = replace(finding, subject=names.get(finding.subject, finding.subject))
         offered = row.get("offered_chapter")
         if section.mode is Mode.APPLY and offered == chapter.number:  # the briefing's last lines tell the way on
             finding = replace(finding, command="")
@@ -232,7 +247,9 @@ def _may_be_sequel(failure: Failure, hosts: Collection[str]) -> bool:
     return bool(failure.claims or failure.steps) and not failure.logs and set(hosts).isdisjoint(failure.hosts)
 
 
-def _add_related_findings(record: ShownRecord, failures: list[Failure], findings: Sequence[Finding]) -> list[Failure]:
+def _add_related_findings(
+    record: ShownRecord, failures: list[Failure], findings: Sequence[Finding], place: str
+) -> list[Failure]:
     """Return the failures and the related findings. In a verify, a finding absorbs the checks that blame its host."""
     if record.verbose:
         return [*failures, *(_build_finding_failure(finding, finding.evidence) for finding in findings)]
@@ -240,8 +257,9 @@ def _add_related_findings(record: ShownRecord, failures: list[Failure], findings
     problems = [finding for finding in findings if _is_related(finding, failures, hosts)]
     causes = [_build_finding_failure(finding, finding.evidence.partition("\n")[0]) for finding in problems]
     for cause in causes:
+        cause.found_in = [place]
         if hosts.intersection(cause.hosts) and _blames_parameter(failures):
-            cause.hint = cause.command = ""  # they would edit the host, which the next apply undoes
+            cause.action = NextAction()  # it would edit the host, which the next apply undoes
     by_host = {host: cause for cause in reversed(causes) for host in cause.hosts}
     remaining = []
     for failure in failures:
@@ -263,7 +281,7 @@ def _is_related(finding: Finding, failures: Sequence[Failure], hosts: set[str]) 
     if finding.severity != Severity.PROBLEM:
         return False
     finding_hosts = hosts & {finding.subject, *finding.involves}
-    if _blames_parameter(failures):
+    if _blames_parameter(failures) or any(failure.is_way_on for failure in failures):
         shown = filter(None, (evidence(*failure.logs) for failure in failures))
         if any(line in finding.evidence for line in shown):
             return False
@@ -273,8 +291,7 @@ def _is_related(finding: Finding, failures: Sequence[Failure], hosts: set[str]) 
 
 
 def _build_finding_failure(finding: Finding, shown: str) -> Failure:
-    message = f"{finding.cause}\n{shown}".strip()
-    if finding.severity != Severity.PROBLEM:
-        message = f"{finding.severity}: {message}"
+    message = finding.cause if finding.severity == Severity.PROBLEM else f"{finding.severity}: {finding.cause}"
     subjects = [finding.subject] if finding.subject else []
-    return Failure(message, finding.hint, subjects, command=finding.next_step, is_dead_host=finding.id == DEAD_HOST_ID)
+    is_dead_host = finding.id == DEAD_HOST_ID
+    return Failure(message, hosts=subjects, evidence=shown, action=finding.next_action, is_dead_host=is_dead_host)

@@ -13,10 +13,11 @@ deadline, after which it explains what prevents the deployment from ending.
 
 from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 from runbook._util.concurrency import poll
 from runbook._util.wording import plural
@@ -26,13 +27,14 @@ from runbook.engine.gates.approval import Approval
 from runbook.engine.json_diff import diff_objects
 from runbook.engine.modes import Mode
 from runbook.engine.results import ApplyResult
-from runbook.errors import AppLocked, ApplyFailed, DeploymentFailed, ServiceError
+from runbook.errors import AppLocked, ApplyFailed, DeploymentFailed, ErrorParts, ServiceError
 from runbook.events import Note, emit_note, emit_progress
 from runbook.secrets import mask, names_of_secrets, references
 from runbook.services.marathon.apps.capacity import ClusterCapacity
 from runbook.services.marathon.apps.completeness import is_rolled_out, task_counts
 from runbook.services.marathon.apps.data import AppTransition, fingerprint, guarded
-from runbook.services.marathon.apps.diagnose import STUCK, explain_app, explain_lock
+from runbook.services.marathon.apps.diagnose import STUCK, explain_app, explain_lock, summarize
+from runbook.services.marathon.apps.failed_app import FailedApp
 from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.apps.half_restored import require_whole_data
 from runbook.services.marathon.apps.replacing import (
@@ -43,7 +45,6 @@ from runbook.services.marathon.apps.replacing import (
     with_replacement,
     without_deployed_tasks,
 )
-from runbook.services.marathon.apps.rollback import rollback_hint
 from runbook.services.marathon.apps.shared_data import DataWriters
 from runbook.services.marathon.apps.steps import require_secret_files
 from runbook.services.marathon.apps.unserving import end_unserving
@@ -68,6 +69,7 @@ from runbook.site.app_chapters import is_demonstration
 from runbook.site.apps import masked_app
 from runbook.site.mysql_definition import PASSWORDS
 from runbook.steps.api import SILENT, ApiStep, run
+from runbook.views.findings import Findings
 
 CHANGE = "change-app"
 """The gate before an app is scaled, restarted or suspended, or a deployment rolled back."""
@@ -227,7 +229,7 @@ class AppStep[State](ApiStep[Marathon, State]):
         try:
             return record_start(self.request(client))
         except AppLocked as locked:
-            raise explain_lock(client, locked, lambda: slaves_of(self.site)) from locked
+            raise explain_lock(self.site, client, locked, lambda: slaves_of(self.site)) from locked
 
     def verify(self, client: Marathon, change: Change | None, applied: AppChange | None) -> None:
         """Wait for the change's deployment to end. Without a change, wait for the app's running deployment, if any.
@@ -244,10 +246,28 @@ class AppStep[State](ApiStep[Marathon, State]):
         try:
             follow(client, applied, deadline=self.deadline, slaves=lambda: slaves_of(self.site), report=report)
         except DeploymentFailed as error:
-            hint = error.hint or ""
-            if not _is_stuck(error.result):  # otherwise the new version is good
-                hint = "; ".join(filter(None, [hint, previous_version(client, applied)]))
-            raise ApplyFailed(mask(error.message), mask(hint)) from error
+            raise self._explain_failure(client, error) from error
+
+    def _explain_failure(self, client: Marathon, error: DeploymentFailed) -> ApplyFailed:
+        """Return the error for a failed deployment, with its causes, and the way back if Marathon still tries it.
+
+        A version is never restored unasked: that ends tasks too, and the new one may have changed data.
+        """
+        findings = cast(Findings, error.result)
+        app = None
+        with suppress(ServiceError):  # the findings have reported a Marathon that does not answer
+            app = client.find(self.name)
+        causes, hint, parts = summarize(self.site, findings), error.hint or "", ErrorParts()
+        if stuck := next((finding for finding in findings if finding.id == STUCK.id), None):  # the new version is good
+            hint = f"{stuck.hint}: `{stuck.command}`; then repeat this command"
+        elif app is not None and app["deployments"]:
+            failed = FailedApp.ask(self.site, client, MarathonApp.of(app))
+            causes = [failed.end] if failed.end else causes
+            hint = failed.advise(next((finding.hint for finding in findings), hint))
+            parts = failed.parts
+        failure = ApplyFailed(mask("\n".join([error.message, *causes])), mask(hint))
+        failure.parts = parts
+        return failure
 
     def _report_progress(self, text: str, done: int, total: int) -> None:
         emit_progress(f"{self.label}: {text}", host=self.service, done=done, total=total)
@@ -629,37 +649,13 @@ def follow(
         return progress
     findings = explain_app(marathon, change.app_id, slaves, since=change.version)
     if progress.problem:
-        message = f"{change.app_id}: the deployment ended without the desired result: {progress.problem}"
+        message = f"the deployment of {change.app_id} ended without the desired result: {progress.problem}"
         hint = "find out who else changes apps of this Marathon, then repeat this command"
     else:
         state = error.message if error else str(progress)
-        message = f"{change.app_id}: the deployment did not end within {deadline:.0f} s: {state}"
-        hint = "fix the cause and repeat this command, or roll the deployment back: Marathon keeps trying until then"
-        if _is_stuck(findings):
-            hint = "end the deployment as described, then repeat this command"
-    raise DeploymentFailed(f"{message}\n{findings}", hint, result=findings)
-
-
-def _is_stuck(findings: Any) -> bool:
-    return any(finding.id == STUCK.id for finding in findings)
-
-
-def previous_version(marathon: Marathon, change: AppChange) -> str:
-    """Return a hint that offers the version before a deployment that does not end; empty if there is none to offer.
-
-    It is never restored unasked: a rollback ends tasks too, and the new version may have changed data.
-    """
-    if change.outcome in ("created", "deleted") or change.version is None:
-        return ""
-    try:
-        deployment = next((item for item in marathon.deployments() if item["id"] == change.deployment), None)
-        previous = marathon.version_before(change.app_id, change.version) if deployment else None
-    except ServiceError:
-        return ""  # the explanation has reported a Marathon that does not answer
-    if deployment is None or previous is None:
-        return ""
-    how = rollback_hint(marathon, deployment)
-    return f"to return to the previous version, {previous.get('version')}, {how}, and restore its old parameters"
+        message = f"the deployment of {change.app_id} did not end within {deadline:.0f} s: {state}"
+        hint = "find out in `runbook board SITE` why its tasks do not start, then repeat this command"
+    raise DeploymentFailed(message, hint, result=findings)
 
 
 def _fetch_progress(marathon: Marathon, change: AppChange) -> Progress:

@@ -15,12 +15,14 @@ from runbook._util.wording import duration, plural
 from runbook.cluster.causes import Kind, KnownCause
 from runbook.errors import AppLocked, ServiceError
 from runbook.services.marathon.apps.capacity import ClusterCapacity
-from runbook.services.marathon.apps.rollback import rollback_hint
+from runbook.services.marathon.apps.rollback import rollback_command
 from runbook.services.marathon.apps.waiting import explain_waiting
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import AnyApp, MarathonApp, MarathonTask, seconds
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.task_failures import BOARD, LOST, define_app_cause, explain_failure
+from runbook.services.mesos.host_names import host_names
+from runbook.site import Site
 from runbook.views.findings import Finding, Findings
 
 LONG_DELAY = 60
@@ -221,31 +223,35 @@ def _describe_health_checks(app: MarathonApp, task: MarathonTask) -> str:
     return f"{', '.join(map(str.strip, checks))} of {task.id}"
 
 
-def explain_lock(marathon: Marathon, locked: AppLocked, slaves: Callable[[], ClusterCapacity]) -> AppLocked:
+def explain_lock(site: Site, marathon: Marathon, locked: AppLocked, slaves: Callable[[], ClusterCapacity]) -> AppLocked:
     """Return the error `locked`, extended by what the locking deployments are doing and why they do not end.
 
     If this cannot be determined, return the error unchanged. `slaves` returns Mesos' slaves, like `slaves_of`.
     """
-    findings: list[Finding] = []
+    lines: list[str] = []
+    hint = locked.hint
     with suppress(ServiceError):
         for deployment in marathon.deployments():
             if deployment["id"] in locked.deployments:
-                findings.append(_explain_deployment(deployment, marathon))
+                lines.append(_describe_deployment(deployment))
+                hint = f"wait until it ends, or undo it: {rollback_command(site, marathon, deployment)}"
                 for name in deployment["affectedApps"]:
-                    findings += explain_app(marathon, name, slaves, since=deployment["version"])
-    if not findings:
-        return locked
-    message = f"{locked.message}\n{Findings('the lock', tuple(dict.fromkeys(findings)))}"
-    return AppLocked(message, locked.hint, answer=locked.answer, deployments=locked.deployments)
+                    lines += summarize(site, explain_app(marathon, name, slaves, since=deployment["version"]))
+    message = "\n".join(dict.fromkeys([locked.message, *lines]))
+    return AppLocked(message, hint, answer=locked.answer, deployments=locked.deployments) if lines else locked
 
 
-def _explain_deployment(deployment: Mapping[str, Any], marathon: Marathon) -> Finding:
-    """Return a finding with the current step of a running deployment, and how to roll it back."""
+def summarize(site: Site, findings: Iterable[Finding]) -> list[str]:
+    """Return a line for each finding, with the name of its host and without its hint."""
+    names = host_names(site)
+    return [replace(item, subject=names.get(item.subject, item.subject)).summary for item in findings]
+
+
+def _describe_deployment(deployment: Mapping[str, Any]) -> str:
+    """Describe a running deployment by its start and its current step."""
     actions = ", ".join(
         f"{action['action']} of {action.get('app') or action.get('pod') or '?'}"
         for action in deployment["currentActions"]
     )
     step = f"step {deployment['currentStep']}/{deployment['totalSteps']}"
-    evidence = f"{deployment['id']} since {deployment['version']}, {step}: {actions or 'no action at the moment'}"
-    hint = f"wait until it ends, or {rollback_hint(marathon, deployment)}"
-    return Finding("", "a deployment is running", evidence, hint)
+    return f"a deployment is running since {deployment['version']}, {step}: {actions or 'no action at the moment'}"

@@ -17,7 +17,16 @@ from runbook.engine.hosts import Hosts
 from runbook.engine.modes import Mode, Status
 from runbook.engine.results import ApplyResult, StepResult
 from runbook.engine.targets import NamedHosts
-from runbook.errors import ApplyFailed, CheckFailed, GateRefused, RunbookError, ServiceError, StepFailed
+from runbook.errors import (
+    RUN_AGAIN,
+    ApplyFailed,
+    CheckFailed,
+    ErrorParts,
+    GateRefused,
+    RunbookError,
+    ServiceError,
+    StepFailed,
+)
 from runbook.secrets import reveal
 from runbook.services.marathon.apps.completeness import (
     app_state,
@@ -288,13 +297,21 @@ class AppRollout:
 
     def _combine_errors(self, result: ApplyResult) -> ApplyFailed | GateRefused:
         """Return one error that lists `_errors` and the skipped apps: GateRefused if all are that, else ApplyFailed."""
+        errors = list(self._errors.values())
         lines = [f"{name} ({self._site.app_origin(name[1:])}): {error}" for name, error in self._errors.items()]
+        parts = ErrorParts(
+            recorded=tuple(lines),
+            state=tuple(pair for error in errors for pair in error.parts.state),
+            logs=tuple(pair for error in errors for pair in error.parts.logs),
+            gate=next((error.parts.gate for error in errors if error.parts.gate), ""),
+            is_way_on=all(error.parts.is_way_on for error in errors),
+        )
         if dependent := sorted(self._stopped - self._errors.keys()):
             lines.append(f"not changed, because they depend on the apps above: {first(dependent, NAMED)}")
-        kind = GateRefused if all(isinstance(error, GateRefused) for error in self._errors.values()) else ApplyFailed
-        return kind(
-            "\n".join(lines), "then repeat this command; apps that are up to date are left alone", result=result
-        )
+        kind = GateRefused if all(isinstance(error, GateRefused) for error in errors) else ApplyFailed
+        combined = kind("\n".join(lines), RUN_AGAIN, result=result)
+        combined.parts = parts
+        return combined
 
 
 def check_tasks_last(site: Site, changed: Iterable[App], unchanged: Collection[App] = ()) -> None:

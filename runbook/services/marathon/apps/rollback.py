@@ -2,15 +2,18 @@
 
 import shlex
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import Any
 
 from runbook.errors import NotFound, ServiceError
-from runbook.places.volumes import data_volumes
 from runbook.services.marathon.apps.data import AppTransition
 from runbook.services.marathon.apps.unserving import list_unserving
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App
-from runbook.services.marathon.normal_form import docker_of
+from runbook.services.marathon.model import MarathonApp, seconds
+from runbook.services.marathon.normal_form import app_id
+from runbook.services.marathon.task_failures import BOARD
+from runbook.site import Site
 
 
 def rollback_transitions(marathon: Marathon, deployment: Mapping[str, Any]) -> list[AppTransition]:
@@ -33,28 +36,27 @@ def endangers_serving_tasks(deployment: Mapping[str, Any], transitions: Iterable
     return any(list_unserving(item.current, item.desired, [deployment]) for item in transitions if item.desired)
 
 
-def rollback_hint(marathon: Marathon, deployment: Mapping[str, Any]) -> str:
-    """Return advice to roll back on the board, with a curl command if Marathon shows that no app of it has data."""
-    board = "roll the deployment back in `runbook board`"
-    command = rollback_command(marathon, deployment)
-    return f"{board} or with `{command}`" if command else board
+def rollback_command(site: Site, marathon: Marathon, deployment: Mapping[str, Any]) -> str:
+    """Return the command that undoes a deployment behind its gates: the revert of its only app, or else the board."""
+    apps = deployment["affectedApps"]
+    if len(apps) == 1 and not deployment.get("affectedPods"):
+        with suppress(ServiceError):
+            return find_revert_command(site, marathon, apps[0], deployment["version"]) or BOARD
+    return BOARD
 
 
-def rollback_command(marathon: Marathon, deployment: Mapping[str, Any]) -> str:
-    """Return the curl command that rolls a deployment back.
+def find_revert_command(site: Site, marathon: Marathon, name: str, version: str) -> str:
+    """Return the command that returns an app to its definition before `version`. Raises ServiceError.
 
-    It passes no gate, so it is empty if an app may have data, or lose the tasks that serve.
+    It is empty for MySQL, whose data only its chapter guards, for a new app, and after a mere scaling or restart.
     """
-    try:
-        transitions = rollback_transitions(marathon, deployment)
-    except ServiceError:
+    current = marathon.find(name)
+    if current is None or name == app_id(site.mysql.app):
         return ""
-    if deployment.get("affectedPods") or len(transitions) < len(deployment["affectedApps"]):
+    previous = marathon.version_before(name, version)
+    configured = MarathonApp.of(current).changed_at
+    if previous is None or (seconds(configured) or 0.0) < (seconds(version) or 0.0):
         return ""
-    if any(item.gate or data_volumes(item.current) or data_volumes(item.desired or {}) for item in transitions):
-        return ""
-    if any(docker_of(item.current) and item.current.get("tasksRunning") for item in transitions):
-        return ""  # only its hosts show whether it has files in a volume of its image
-    if endangers_serving_tasks(deployment, transitions):
-        return ""
-    return shlex.join(["curl", "-X", "DELETE", f"{marathon.url}/v2/deployments/{deployment['id']}"])
+    settings = {"app": name, "action": "revert", "version": previous["version"]}
+    words = (word for key, value in settings.items() for word in ("-p", f"{key}={value}"))
+    return shlex.join(["runbook", "operate", "app", "SITE", *words, "--mode", "apply"])

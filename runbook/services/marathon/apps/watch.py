@@ -3,14 +3,15 @@
 import time
 from collections import defaultdict
 from collections.abc import Collection, Iterable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from runbook._util.concurrency import poll
+from runbook._util.wording import first
 from runbook.cluster.causes import ExaminedCluster
 from runbook.engine.checks import CheckOutcome
 from runbook.engine.staying_up import SHORT_LIFE
 from runbook.events import emit_progress
-from runbook.services.marathon.apps.diagnose import explain_app
+from runbook.services.marathon.apps.failed_app import FailedApp
 from runbook.services.marathon.apps.recovery import GONE
 from runbook.services.marathon.apps.staying_up import (
     ENDS_ON_PURPOSE,
@@ -22,11 +23,9 @@ from runbook.services.marathon.apps.staying_up import (
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.definitions import App
 from runbook.services.marathon.model import MarathonApp, seconds
-from runbook.services.mesos.host_names import host_names
 from runbook.services.mesos.model import TaskRecord
 from runbook.site import Site
 
-HINT = "Marathon keeps restarting them: correct the app, or revert or retire it with `runbook operate app`"
 ON_PURPOSE_HINT = (
     f"keep the command in the foreground; if it ends on purpose, give the app the label {ENDS_ON_PURPOSE}: 'true'"
 )
@@ -115,21 +114,15 @@ def watch_apps(site: Site, marathon: Marathon, names: Collection[str]) -> CheckO
     watch.conclude()
     if not watch.dead:
         return CheckOutcome(True, f"watched them for {limit} s, and none has died")
-    dead = dict(sorted(watch.dead.items()))
-    causes = [
-        f"{name}: a task {describe_death(task)}" if task else _explain_failure(site, marathon, name)
-        for name, task in dead.items()
-    ]
-    text = "\n".join([f"the new tasks of {', '.join(dead)} end after their start", *causes])
-    has_finished = any(task and task.state == "TASK_FINISHED" for task in dead.values())
-    return CheckOutcome(False, text, hint=ON_PURPOSE_HINT if has_finished else HINT, final=True)
-
-
-def _explain_failure(site: Site, marathon: Marathon, name: str) -> str:
-    """Return the findings about an app, each with the name of its host."""
-    names = host_names(site)
-    named = (replace(item, subject=names.get(item.subject, item.subject)) for item in explain_app(marathon, name))
-    return "\n".join(f"{name}: {finding}" for finding in named) or f"{name}: a task has failed"
+    (name, task), *others = sorted(watch.dead.items())
+    failed = FailedApp.ask(site, marathon, watch.apps[name])
+    version = "the new version of " if failed.revert else ""
+    end = f"a task {describe_death(task)}" if task else failed.end or "a task has failed"
+    lines = [f"{version}{name} does not stay up: {end}"]
+    if others:
+        lines.append(f"the tasks of {first([other for other, _ in others], 5)} end soon after their start too")
+    hint = ON_PURPOSE_HINT if task and task.state == "TASK_FINISHED" else f"correct the command or the image of {name}"
+    return CheckOutcome(False, "\n".join(lines), hint=failed.advise(hint), final=True, parts=failed.parts)
 
 
 def _find_failed_task(app: MarathonApp, now: float) -> _Run | None:

@@ -1,7 +1,7 @@
 """Apps that lack healthy instances, and why. The subject of each finding is the id of the app."""
 
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 
@@ -10,15 +10,13 @@ from runbook.cluster.causes import Area, ExaminedCluster, Kind, KnownCause, clus
 from runbook.cluster.cluster import question
 from runbook.errors import RunbookError
 from runbook.hosts.facts import HostFacts
-from runbook.hosts.facts.containers import InspectedContainer
 from runbook.hosts.facts.listeners import listeners
-from runbook.hosts.facts.logs import LogEnd
-from runbook.secrets.definitions import list_task_secrets, reads_host_variables
 from runbook.services.common.deployments import instance_url
 from runbook.services.common.rules.docker_restart import with_restart
 from runbook.services.marathon import task_failures
 from runbook.services.marathon.apps import diagnose, waiting
 from runbook.services.marathon.apps.completeness import app_state, is_rolled_out, task_counts
+from runbook.services.marathon.apps.failure_logs import read_failure_logs
 from runbook.services.marathon.apps.questions import capacity
 from runbook.services.marathon.apps.rollback import rollback_command
 from runbook.services.marathon.model import MarathonApp, seconds
@@ -26,15 +24,12 @@ from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.questions import (
     answering_client,
     declared_instances,
-    definition_at,
     instance_views,
     launch_queue,
     listed_apps,
     running_deployments,
 )
-from runbook.services.mesos.flags import SLAVE, directories
 from runbook.services.mesos.questions import slave_hosts
-from runbook.services.mesos.slave.sandbox import read_output
 from runbook.site.app_chapters import own_apps
 from runbook.views.findings import ApplyCommand, Finding, Severity
 
@@ -76,9 +71,7 @@ ENDLESS = KnownCause(
 )
 _ROLLBACKS = 5
 """Each takes several requests."""
-_ROLLBACK = (
-    "The command rolls the deployment back instead: its apps return to their earlier state, a new one is removed"
-)
+_ROLLBACK = "Until then, return to the previous version"
 
 
 @cluster_rule(Area.APPS, "declared apps", MISSING, SCALED_DOWN)
@@ -169,44 +162,17 @@ def endless(cluster: ExaminedCluster) -> Iterator[Finding]:
 
 def last_failure(cluster: ExaminedCluster, app: MarathonApp, delay: float, *, reads_host: bool) -> Finding:
     """Return the finding for an app's last failure. `reads_host`: also use its stderr, slave log, ports and Docker."""
-    failure, site = app.raw["lastTaskFailure"], cluster.site
+    failure = app.raw["lastTaskFailure"]
     name = _resolve_host_name(cluster, failure["host"])
-    stderr: Sequence[str] = ()
-    logs: list[str] = []
-    reads_host |= app.id == cluster.focus
-    host = cluster.host(name) if reads_host and name in site.names.values() else None
-    if host is not None:
-        with suppress(RunbookError):
-            (log_dir,) = directories(site, SLAVE, "log_dir").on(host)
-            if log := host.value(LogEnd(f"{log_dir}/{site.mesos.slave_program}.INFO", 262_144)):
-                logs += (line for line in log.lines if failure["taskId"] in line)
-            slave_id = failure.get("slaveId") or ""  # Marathon may write null
-            if output := read_output(site, host, failure["taskId"], "stderr", 8192, slave_id=slave_id):
-                if output.unmasked and (secrets := _list_failed_secrets(cluster, app)) is not None:
-                    stderr = output.mask(secrets)
-                logs += _find_oom_kills(host, slave_id, output.run) if app.image else ()
+    reads_host = (reads_host or app.id == cluster.focus) and name in cluster.site.names.values()
+    host = cluster.host(name) if reads_host else None
+    stderr, logs = read_failure_logs(cluster, app, name) if reads_host else ([], [])
     finding = diagnose.explain_last_failure(app, delay, stderr, logs, name)
     if finding.id == task_failures.PORT_TAKEN.id and host is not None:
         return _add_port_holder(host, finding)
     if finding.id == task_failures.KILLED.id and host is not None and app.image:
         return with_restart(cluster, host, finding, failure.get("timestamp", ""))
     return finding
-
-
-def _list_failed_secrets(cluster: ExaminedCluster, app: MarathonApp) -> set[str] | None:
-    """Return the secrets of an app's last failed task; None if they are not known. Raises ServiceError."""
-    version = app.raw["lastTaskFailure"].get("version")
-    former = definition_at(cluster, app.id, version) if version and version != app.raw.get("version") else app.raw
-    if former is None or reads_host_variables(former):
-        return None
-    return list_task_secrets(app.raw) | list_task_secrets(former)
-
-
-def _find_oom_kills(host: HostFacts, slave_id: str, run: str) -> list[str]:
-    """Return a line if Docker marks the container of this run OOMKilled. From Mesos 1.4 on, names lack the slave."""
-    containers = host.existing(map(InspectedContainer, (f"mesos-{slave_id}.{run}", f"mesos-{run}")))
-    killed = [container for container in containers if container.inspected["State"].get("OOMKilled")]
-    return [f"Docker reports OOMKilled for {container.name}" for container in killed]
 
 
 def _add_port_holder(host: HostFacts, finding: Finding) -> Finding:
@@ -252,7 +218,7 @@ def _list_absent_slaves(cluster: ExaminedCluster) -> list[str]:
 
 
 def _attribute_to_app(cluster: ExaminedCluster, app: MarathonApp, finding: Finding) -> Finding:
-    """Return a copy about the app, with its host in the evidence. A lasting cause gets a safe rollback's command."""
+    """Return a copy about the app, with its host in the evidence. A lasting cause gets the command of a revert."""
     if finding.subject:
         host = _resolve_host_name(cluster, finding.subject)
         finding = replace(finding, evidence=f"{host}: {finding.evidence}", involves=(host, *finding.involves))
@@ -260,16 +226,17 @@ def _attribute_to_app(cluster: ExaminedCluster, app: MarathonApp, finding: Findi
     is_transient = finding.id in (diagnose.STAGING.id, waiting.NO_OFFER.id, task_failures.LOST.id)
     if not app.deployments or is_transient or finding.command != task_failures.BOARD:
         return finding
-    if command := rollback_commands(cluster).get(app.deployments[0]):
+    if (command := rollback_commands(cluster).get(app.deployments[0], finding.command)) != finding.command:
         return replace(finding, hint=f"{finding.hint}. {_ROLLBACK}", command=command)
     return finding
 
 
 @question
 def rollback_commands(cluster: ExaminedCluster) -> dict[str, str]:
-    """Return the command that rolls back each of the first deployments, by id; empty if it might harm data."""
+    """Return the command that rolls back each of the first deployments, by id."""
     with answering_client(cluster) as marathon:
-        return {item["id"]: rollback_command(marathon, item) for item in running_deployments(cluster)[:_ROLLBACKS]}
+        deployments = running_deployments(cluster)[:_ROLLBACKS]
+        return {item["id"]: rollback_command(cluster.site, marathon, item) for item in deployments}
 
 
 def _merge_by_cause(findings: Iterable[Finding]) -> Iterator[Finding]:

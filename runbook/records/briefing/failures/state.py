@@ -1,0 +1,57 @@
+"""How things stand after a run that has failed or was stopped."""
+
+from collections.abc import Sequence
+
+from runbook._util.wording import first
+from runbook.engine.modes import Mode
+from runbook.engine.outcomes import Outcome
+from runbook.records.briefing.shown import ShownRecord
+from runbook.records.changes import Result
+from runbook.records.history import ChapterHistory, History
+
+NAMED = 3
+"""Maximum number of changes that a sentence names."""
+_SENTENCES = {
+    (Result.CHANGED, Result.SENT): "These changes of this run stay in effect: {}",
+    (Result.FAILED,): "These changes were begun and have failed, so they may be partly in effect: {}",
+    (Result.UNKNOWN,): "These changes were sent without an answer, so they may be in effect or under way: {}",
+}
+
+
+def find_account(history: History) -> ChapterHistory | None:
+    """Return the chapter whose own account of the state holds at the end of the run, if there is one.
+
+    An account without a next action was written only for the case that the run is cut off.
+    """
+    for chapter in reversed(history.chapters):
+        is_cut_off = history.stopped or chapter.interruption or chapter.outcome is Outcome.DIED
+        if chapter.way_on or (chapter.standing and is_cut_off):
+            return chapter
+    return None
+
+
+def describe_state(record: ShownRecord, explained: Sequence[str] = ()) -> list[str]:
+    """Return sentences on what the run has left. `explained` are the subjects whose state a failure tells itself."""
+    history = record.history
+    if history.mode is not Mode.APPLY:
+        return [f"This {history.mode} has changed nothing."]
+    account = find_account(history)
+    sentences = list(account.standing) if account else _describe_changes(record, explained)
+    return [*sentences, *history.describe_open_restarts()]
+
+
+def _describe_changes(record: ShownRecord, explained: Sequence[str]) -> list[str]:
+    if not record.changes:
+        is_known = record.history.traits.announces_values or not record.history.unknown
+        return ["This run has changed nothing."] if is_known else record.history.unknown
+    if all(change.result is Result.ROLLED_BACK for change in record.changes):
+        return ["All changes of this run were rolled back."]
+    sentences = []
+    for results, sentence in _SENTENCES.items():
+        hosts: dict[str, list[str]] = {}
+        for change in record.changes:
+            if change.result in results and change.sent.subject not in explained:
+                hosts.setdefault(change.sent.subject, []).extend(change.hosts)
+        if names := [f"{subject} ({record.hosts(places)})" for subject, places in reversed(hosts.items())]:
+            sentences.append(sentence.format(first(names, NAMED)))
+    return sentences

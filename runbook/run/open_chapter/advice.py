@@ -1,0 +1,173 @@
+"""The next action as a notebook shows it: a link to a notebook and its settings, in place of a command.
+
+Hints and records have commands for a terminal. One without a notebook of its own becomes a cell.
+"""
+
+import json
+import os
+import re
+import shlex
+import sys
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+from urllib.parse import quote
+
+from markupsafe import Markup
+
+from runbook._util.html_text import html
+from runbook._util.paths import upwards
+from runbook.engine.modes import Mode
+from runbook.errors import ParameterError
+from runbook.run.cells import notebook_copy
+from runbook.run.notebooks import Notebook
+from runbook.views.next_action import NextAction
+
+RUN_ALL = "run all cells again"
+_NOTEBOOKS = {
+    "status": "operations/investigate",
+    "board": "operations/cluster_board",
+    "console": "operations/registry_console",
+    "restore": "operations/restore",
+    "backup": "operations/backup",
+    "check": "00_*",
+}
+"""The notebook that does what a command does. `operate` and `--chapters` name their own."""
+_OF_BACKUP = frozenset({"list", "verify", "prune", "extract", "keygen", "timers"})
+"""The words after `runbook backup` that make it another command."""
+_ANOTHER_RUN = re.compile(r"repeat th(?:is|e) (?:command|operation)|run the notebook again|rerun the chapter")
+_CODE = re.compile(r"(`[^`]*`|(?<= )-p \w+=[^\s,;]+)")
+
+
+@dataclass(frozen=True)
+class Visit:
+    """A notebook, and the parameters with which it does what a command does."""
+
+    notebook: Path
+    settings: Mapping[str, str]
+
+
+@dataclass(frozen=True)
+class NotebookAdvice:
+    """Renders actions for the `running` notebook. `holds_lock`: it must be finished before another one can apply."""
+
+    running: Path | None
+    holds_lock: bool = False
+
+    @classmethod
+    def here(cls, *, holds_lock: bool) -> NotebookAdvice:
+        return cls(notebook_copy.find_running(), holds_lock)
+
+    def render_actions(self, actions: Sequence[NextAction]) -> Markup:
+        """Return the actions as HTML, one below the other."""
+        return html(t"{[html(t'<div>{self._render_action(action)}</div>') for action in actions if action]}")
+
+    @property
+    def _directory(self) -> Path:
+        return self.running.parent if self.running else Path.cwd()
+
+    @property
+    def _root(self) -> Path:
+        """The directory of the chapters."""
+        if self.running is None:
+            return upwards("notebooks")
+        return self._directory.parent if self._directory.name == "operations" else self._directory
+
+    def _render_action(self, action: NextAction) -> Markup:
+        action = replace(action, text=_ANOTHER_RUN.sub(RUN_ALL, action.text))
+        commands = action.command.splitlines()
+        sentence = self.render_text(action.sentence)
+        if action.host:
+            return html(t"{sentence}<br><code>{action.command}</code>")
+        steps = [self._render_command(command) for command in commands]
+        return html(t"{sentence} {Markup('<br>Then ').join(steps)}") if steps else sentence
+
+    def render_text(self, text: str) -> Markup:
+        """Return a sentence with a link in place of each command that has a notebook, and settings in place of `-p`."""
+        parts = []
+        for position, part in enumerate(_CODE.split(text)):
+            code = part.strip("`")
+            if position % 2 == 0:
+                parts.append(html(t"{part}"))
+            elif code.startswith("-p "):
+                parts.append(_render_settings(dict([code[3:].partition("=")[::2]])))
+            elif visit := self._find_visit(code):
+                settings = html(t" with {_render_settings(visit.settings)}") if visit.settings else ""
+                parts.append(html(t"{self._render_link(visit)}{settings}"))
+            else:
+                parts.append(html(t"<code>{code}</code>"))
+        return html(t"{parts}")
+
+    def _render_command(self, command: str) -> Markup:
+        """Return the words that follow an action's sentence, in place of its command."""
+        if " --resume " in command:
+            return Markup(f"{RUN_ALL}.")
+        visit = self._find_visit(command)
+        if visit is None:
+            program = shlex.quote(str(Path(sys.executable).with_name("runbook")))
+            cell = re.sub(r"^runbook(?= )", lambda _: program, command)
+            return html(t"run this in a new cell:<br><code>!{cell}</code>")
+        settings = html(t"set {_render_settings(visit.settings)}") if visit.settings else ""
+        if visit.notebook == self.running:
+            return html(t"{settings} in the first cell, and run all cells.") if settings else Markup(f"{RUN_ALL}.")
+        applies = self.holds_lock and visit.settings.get("mode") == Mode.APPLY
+        release = "run the last cell of this notebook, which releases the lock. Then " if applies else ""
+        steps = Markup(", ").join(filter(None, [html(t"open {self._render_link(visit)}"), settings]))
+        return html(t"{release}{steps}, and run all cells.")
+
+    def _render_link(self, visit: Visit) -> Markup:
+        if visit.notebook == self.running:
+            return Markup("this notebook")
+        target = quote(os.path.relpath(visit.notebook, self._directory))
+        return html(t'the notebook <a href="{target}">{visit.notebook.stem}</a>')
+
+    def _find_visit(self, command: str) -> Visit | None:
+        """Return the notebook for a command of the runbook; None if there is none that takes all its options."""
+        try:
+            name, settings = _translate(shlex.split(command))
+            notebook = min(self._root.glob(f"{name}.ipynb"), default=None) if name else self.running
+            if notebook is None or not settings.keys() <= Notebook(notebook).defaults.keys():
+                return None
+        except ValueError, OSError, ParameterError:
+            return None
+        return Visit(notebook, settings)
+
+
+def _translate(words: Sequence[str]) -> tuple[str, dict[str, str]]:
+    """Return the pattern of a command's notebook, empty for the running one, and its settings. Raises ValueError."""
+    program, verb, *rest = words
+    settings, arguments = _split_options(rest)
+    if program != "runbook" or (verb == "backup" and _OF_BACKUP.intersection(arguments)):
+        raise ValueError(words)
+    if verb == "operate" and arguments:
+        return f"operations/{arguments[0]}", settings
+    if verb in ("board", "console"):
+        return _NOTEBOOKS[verb], {"mode": Mode.APPLY}
+    if verb in _NOTEBOOKS:
+        return _NOTEBOOKS[verb], settings
+    chapter = settings.pop("chapters", "")
+    # A notebook runs on all hosts, so its plan must be read first.
+    mode = Mode.PLAN if settings.pop("hosts", "") else Mode(verb)
+    return (f"{int(chapter):02}_*" if chapter else ""), {"mode": mode, **settings}
+
+
+def _split_options(words: Sequence[str]) -> tuple[dict[str, str], list[str]]:
+    """Return the options of a command as parameters of a notebook, and its other words. Raises ValueError."""
+    settings, arguments = {}, []
+    remaining = iter(words)
+    for word in remaining:
+        if not word.startswith("-"):
+            arguments.append(word)
+        elif (value := next(remaining, "-")).startswith("-"):
+            raise ValueError(word)
+        elif word == "-p":
+            name, value = value.split("=", 1)
+            settings[name] = value
+        else:
+            settings[{"--identity": "identities"}.get(word, word[2:].replace("-", "_"))] = value
+    return settings, arguments
+
+
+def _render_settings(settings: Mapping[str, str]) -> Markup:
+    cells = [html(t"<code>{name} = {json.dumps(value, ensure_ascii=False)}</code>") for name, value in settings.items()]
+    return Markup(", ").join(cells)
