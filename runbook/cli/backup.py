@@ -233,7 +233,7 @@ def backup_verify(ctx: click.Context, /, site: Path | None, **options: Any) -> N
         print_json({"ok": has_complete and not errors, "backups": verified, "errors": messages_of(errors)})
     else:
         for name, problem in errors.items():
-            echo(f"{name}: {problem.message}")
+            echo(problem.message if problem.message.startswith(f"backup {name} ") else f"{name}: {problem.message}")
     if not (errors or has_complete):
         raise BackupError(
             "no complete backup was found", "make a new backup; the contents of a partial backup can still be restored"

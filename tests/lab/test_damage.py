@@ -64,11 +64,11 @@ DEAD_HOST = {
     # part           the refusal prints; None: it is restored on the hosts that are left
     "configuration": None,
     "mesos":         None,
-    "registry":      "hint: .*chapter 7",
-    "database":      "hint: .*chapter 6",
-    "data":          f"hint: bring {HOME} back",
+    "registry":      "Next: .*chapter 7",
+    "database":      "Next: .*chapter 6",
+    "data":          f"Next: .*[Bb]ring {HOME} back",
     "apps":          None,
-    "znodes":        "hint: bring the host back",
+    "znodes":        "Next: .*[Bb]ring the host back",
 }
 # fmt: on
 
@@ -164,7 +164,7 @@ def test_a_stale_trigger_costs_no_table(scene: Scene, operator: Operator) -> Non
     assert database.sql(question) == checksums
     assert len(database.sql("SELECT saved FROM damage.view_0")) == 2
     assert ended.status == 1
-    assert ended.prints("trigger damage.ordered: still different from the backup")
+    assert ended.prints("trigger damage.ordered: .*cannot be restored")
 
 
 def test_a_running_app_stops_the_restore_before_the_database(scene: Scene, operator: Operator) -> None:
@@ -188,7 +188,7 @@ def test_a_killed_restore_is_finished(scene: Scene, operator: Operator, part: st
     killed = operator.killed_restore(*options, part=part, when=lambda: stage(scene[part]))
     if stage in (Database.has_switched_a_table, Data.has_switched_one_directory):
         scene["apps"].delete(FRONT)
-        assert operator.restore("--apps", FRONT, "--yes").refused(f"finish its restore first: --only {part}")
+        assert operator.restore("--apps", FRONT, "--yes").refused(f"[Ff]inish its restore first: --only {part}")
         options = *options, "--apps", FRONT
     check_rerun(killed, operator.restore(*options))
     assert scene.read() == scene.saved

@@ -236,6 +236,7 @@ class BackUp(Operation):
             if alarm.id != loss_findings.STORE_LOST:
                 emit_note(Note.warning(f"{alarm.summary}; {alarm.hint}"))
         if gone := next((alarm for alarm in alarms if alarm.id == loss_findings.STORE_LOST), None):
+            record_standing("The new store has none of the earlier backups.", hint=_AGAIN, command=again)
             raise BackupError(f"{gone.cause}: {gone.evidence}; {backup.id} is in a new store", gone.hint)
         if not manifest.complete:
             message = f"backup {backup.id} is partial: it lacks all or some of {', '.join(manifest.shortcomings)}"

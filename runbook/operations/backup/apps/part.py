@@ -265,7 +265,7 @@ class AppDefinitions(RestorablePart):
                 except SILENT:
                     raise
                 except (ApplyFailed, CheckFailed, SecretError, ServiceError, StepFailed) as error:
-                    failures[item.app.id] = mask(f"{error.message}; {error.hint or 'restore again'}")
+                    failures[item.app.id] = mask("; ".join(filter(None, [error.message, error.hint])))
         return {f"app {name}": reason for name, reason in failures.items()}
 
     def check_working(self, backup: Backup, restored: Collection[str]) -> None:

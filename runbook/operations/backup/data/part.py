@@ -328,9 +328,7 @@ class DataPart(RestorablePart):
         unpacked = directory.staged.summary(self.hosts)
         if unpacked != self._summarize_saved(backup, target):
             message = f"{directory.staged} differs from the backup after unpacking; this run has replaced no directory"
-            raise StepFailed(
-                message, "check that root can set owners and modes on that disk, and look for I/O errors; restore again"
-            )
+            raise StepFailed(message, "check that root can set owners and modes on that disk, and look for I/O errors")
         return unpacked
 
     def _run_script(self, target: DataTarget, script: str, verb: str) -> None:
@@ -343,7 +341,7 @@ class DataPart(RestorablePart):
             if not target.directory.contains(resolved):
                 message = f"{directory} is not restored: a link now leads from there to {resolved.path}"
                 raise BackupError(
-                    message, "restore again, and review the new plan: it replaces the directory to which the link leads"
+                    message, "read the next plan with care: it replaces the directory to which the link leads"
                 )
 
     def _require_as_saved(self, backup: Backup, target: DataTarget) -> TreeSummary:
@@ -351,7 +349,7 @@ class DataPart(RestorablePart):
         current = target.directory.summary(self.hosts)
         if current != self._summarize_saved(backup, target):
             message = f"{target.directory} differs from the backup: it was changed after a restore was interrupted"
-            raise StepFailed(message, "restore again; that moves the changed files aside, and keeps them")
+            raise StepFailed(message, "the next restore moves the changed files aside, and keeps them")
         return current
 
     def _select_saved(self, backup: Backup) -> dict[AppDirectory, set[str]]:

@@ -16,7 +16,7 @@ from runbook.services.registry.inventory import own_failure
 from runbook.services.registry.manifests import stored_blobs
 from runbook.services.registry.names import ImageName
 
-_HINT = "check the registry's log and disk, restart its container, and restore again"
+_HINT = "check the registry's log and disk, and restart its container"
 
 
 class RegistryRepair:
