@@ -30,7 +30,7 @@ from runbook.services.marathon.questions import deployed_app
 from runbook.services.marathon.tables import Task, placed_tasks
 from runbook.services.mysql.client import MySqlCatalog, MySqlServer, MySqlSession
 from runbook.services.mysql.host import DataHost
-from runbook.services.mysql.items import UNFINISHED
+from runbook.services.mysql.items import COMPARE_FIRST, UNFINISHED
 from runbook.services.mysql.steps import data_host
 from runbook.site import Site
 from runbook.site.mysql_additions import base, pick_server_port
@@ -39,10 +39,6 @@ from runbook.steps.container_drift import DockerDefaults, unrequested
 from runbook.steps.container_host import read_default_ulimits
 from runbook.views.cells import NO_COUNT, TIME, Cell, time_cell
 
-COMPARE_FIRST = (
-    "do not restore again yet, which would discard the rows written since. "
-    "Run `runbook restore SITE --only database --mode verify`, which tells you how to finish the restore"
-)
 SYSTEM = "mysql"
 """The server's own database, whose tables the 2016 guide shows."""
 

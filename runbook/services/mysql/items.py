@@ -17,6 +17,11 @@ STAGING = "runbook_restore_staging_"
 """The prefix of the databases into which a restore loads tables, and of tables on their way from there."""
 UNFINISHED = "runbook_restore_unfinished"
 """The database that exists while a restore replaces items, and lists them."""
+COMPARE_FIRST = (
+    "do not restore again yet, which would discard the rows written since. "
+    "Run `runbook restore SITE --only database --mode verify`, which tells you how to finish the restore"
+)
+"""The hint for a server that has the database `UNFINISHED`."""
 
 SETTINGS = """\
 SET NAMES utf8mb4;

@@ -15,9 +15,8 @@ from runbook.services.marathon.definitions import App
 from runbook.services.marathon.model import MarathonTask
 from runbook.services.marathon.normal_form import app_id
 from runbook.services.marathon.tables import with_host_names
-from runbook.services.mysql.checks import COMPARE_FIRST
 from runbook.services.mysql.client import Account, MySqlServer
-from runbook.services.mysql.items import UNFINISHED
+from runbook.services.mysql.items import COMPARE_FIRST, UNFINISHED
 from runbook.site import Site
 from runbook.site.mysql_additions import is_published, pick_server_port
 from runbook.store.attempts import RestoreAttempt, unfinished_restores
