@@ -121,7 +121,7 @@ def save_parts(
                 emit_note(Note.warning(f"the copy for undoing lacks {item}: {reason}"))
             else:
                 StepResult("backup", f"save {name}: {item}", Status.FAILED, reason).record()
-        if health.unfinished:
+        if health.unfinished and not for_undoing:
             emit_note(
                 Note.warning(
                     f"{name} is saved as an interrupted restore has left it, and cannot serve as the last backup"

@@ -441,7 +441,7 @@ def test_undoing_a_rerun_keeps_the_commits_to_a_table_that_the_first_run_replace
     assert "has replaced table bank.ledger.\nIn MySQL, this run has dropped table bank.later.\n" in output
     bank.sql("INSERT INTO ledger VALUES (2)")
     bank.restore()
-    [earlier] = re.findall(r"--backup (\S+) --tables bank.ledger --into bank_before", bank.standing)
+    [earlier] = re.findall(r"--backup (\S+) --tables bank.later,bank.ledger --into bank_before", bank.standing)
     bank.undo()
     assert bank.values(LEDGER) == {100, 2}
     bank.restore(Store.open(bank.bench.store).backup(earlier))

@@ -77,8 +77,9 @@ def test_the_store_decides_if_mysql_cannot_be_asked(cluster: Cluster, error: Exc
     cluster.session.configure_mock(side_effect=error)
     cluster.run(DeployedApp(cluster.site, WEB))
     cluster.interrupt("database")
-    with pytest.raises(CheckFailed, match="the restore of database from a-backup has not finished"):
+    with pytest.raises(CheckFailed, match="the restore of database from a-backup has not finished") as refusal:
         cluster.run(ScaledApp(cluster.site, "web", 2))
+    assert "`runbook restore SITE --backup a-backup --only database --mode verify`" in str(refusal.value)
 
 
 def test_half_restored_files_stop_only_their_app(cluster: Cluster) -> None:
