@@ -234,4 +234,4 @@ def test_before_the_first_backup_the_hint_needs_no_path(store: Store) -> None:
     file = site_file(store)
     shutil.rmtree(store.root)
     output = backup("list", file).output
-    assert ("run: runbook backup SITE" in output, "--to" in output) == (True, False)
+    assert ("runbook backup SITE" in output, "--to" in output) == (True, False)

@@ -342,7 +342,7 @@ def test_plan_verify_and_a_refused_gate_change_nothing(cluster: dict[str, str], 
     [
         ("restore-database", "to keep the live tables"),
         ("restore-data", "to keep the live files"),
-        ("change-app", "run"),
+        ("change-app", "if you accept"),
     ],
 )
 def test_a_refused_gate_first_offers_the_way_that_loses_nothing(
