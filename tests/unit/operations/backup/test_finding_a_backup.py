@@ -104,7 +104,7 @@ def test_rows_of_a_table_in_each_backup(tmp_path: Path) -> None:
     assert counts(store, "shop.orders") == [1200, 0, "not saved", "not saved", "no such table"]
     assert "1,200" in command("list", store, "--tables", "shop.orders").stdout
     for options, message in {
-        ("--tables", "shop.order"): "did you mean shop.orders",
+        ("--tables", "shop.order"): "Did you mean shop.orders",
         ("--tables", "orders"): "expected DATABASE.TABLE",
         ("--tables", ""): "a name is empty",
         ("--identity", "key"): "needs --tables",
