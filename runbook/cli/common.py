@@ -24,12 +24,10 @@ lazy from runbook.records.history import History
 lazy from runbook.run.references import find_record
 lazy from runbook.site.times import NotATime, read_time
 lazy from runbook.views.failure import ShownFailure
-lazy from runbook.views.lines import Line, fitted
+lazy from runbook.views.lines import UNWRAPPED, Line, fitted
 
 Decorator = Callable[[Callable[..., None]], Callable[..., None]]
 
-WIDE = 10_000
-"""Output width for a pipe or file: wide enough that no table is truncated, so that other programs see whole names."""
 NOTEBOOK_OPTIONS = {
     "site_file": "the argument SITE",
     "mode": "--mode",
@@ -77,10 +75,10 @@ def print_table(table: Any) -> None:
 
 
 def table_console(*, err: bool = False) -> SafeConsole:
-    """Return a console with the width of the terminal, or `WIDE` if there is none."""
+    """Return a console with the width of the terminal, or `UNWRAPPED` if there is none."""
     console = SafeConsole(stderr=err)
     if not console.is_terminal:
-        console.width = WIDE
+        console.width = UNWRAPPED
     return console
 
 

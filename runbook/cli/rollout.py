@@ -7,7 +7,7 @@ commands are their `--help` texts.
 
 import shlex
 from collections.abc import Collection
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
@@ -37,7 +37,7 @@ lazy from runbook.run.rollout import own_code
 lazy from runbook.run.rollout.validation import validate_files
 lazy from runbook.secrets import redact_data
 lazy from runbook.site import Site
-lazy from runbook.views.failure import ShownFailure
+lazy from runbook.views.failure import UNCHANGED, ShownFailure
 
 
 @click.command()
@@ -53,7 +53,8 @@ def validate(ctx: click.Context, sites: tuple[Path, ...], notebooks: Path | None
     result = validate_files(sites, notebooks or upwards("notebooks"))
     for warning in (warning for site in result.sites for warning in site.warnings()):
         echo(f"warning: {warning}")
-    print_failures(ShownFailure.of_message(problem.statement, problem.hint) for problem in result.problems)
+    failures = [ShownFailure.of_message(problem.statement, problem.hint) for problem in result.problems]
+    print_failures([*failures[:-1], *(replace(last, now=[UNCHANGED]) for last in failures[-1:])])
     verdict = plural(len(result.problems), "problem") if result.problems else "valid"
     echo(f"{verdict}: {plural(len(sites), 'parameter file')}, {plural(len(result.notebooks), 'notebook')}")
     ctx.exit(2 if result.problems else 0)

@@ -2,18 +2,22 @@
 
 import shlex
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 lazy import pandas as pd
 
 from runbook._util.wording import first, plural
+from runbook.errors import HINT
 from runbook.fleet.continuing import ways_on
 from runbook.fleet.history import FleetHistory, SiteState
 from runbook.fleet.job import records_of
 from runbook.fleet.order import QUESTIONS
 from runbook.fleet.results import LEFT_OUT, NOT_STARTED, RUNNING, UNHEALTHY, UNKNOWN
 from runbook.views import marks
+from runbook.views.failure import ShownFailure
+from runbook.views.lines import UNWRAPPED, plain
 from runbook.views.marks import MARKS, PENDING, UNFINISHED, Mark, Tone
 lazy from runbook.views.tables import Table
 
@@ -96,6 +100,7 @@ def lines(history: FleetHistory, directory: Path) -> Iterator[str]:
     if history.order.command not in QUESTIONS:
         yield from _describe_findings(history, directory)
     elif any(map(details, history.states.values())):
+        yield from _describe_errors(history)
         yield f"for all findings of a site, run: runbook fleet show {shlex.quote(str(directory))} --site SITE"
     if history.stopped:
         yield f"stopped: {history.stopped}"
@@ -112,12 +117,26 @@ def _describe_findings(history: FleetHistory, directory: Path) -> Iterator[str]:
     if len(causes) > MOST_CAUSES:
         yield f"and {len(causes) - MOST_CAUSES:,} more causes: see {directory / 'report.html'}"
     ended = {state.site.name: state.result for state in history.included if state.result}
-    yield from _group_sites_by_text((name, result.reason) for name, result in ended.items() if result.is_error)
+    yield from _describe_errors(history)
     if gates := [(name, gate) for name, result in ended.items() for gate in result.costs or result.gates]:
         yield f"gates that the apply will meet (--plan {directory} approves exactly these):"
         yield from (f"  {line}" for text in _group_sites_by_text(gates) for line in text.split("\n"))
         if failed := [name for name, result in ended.items() if result.is_error]:
             yield f"This list of gates is incomplete: the plan of {first(failed, NAMED)} failed."
+
+
+def _describe_errors(history: FleetHistory) -> Iterator[str]:
+    """Yield each error once, with its sites and whether they may have been changed. The ways on follow later."""
+    sites: dict[str, list[SiteState]] = {}
+    for state in history.included:
+        if state.result and state.result.is_error:
+            sites.setdefault(next(iter(state.result.findings), state.result.reason), []).append(state)
+    for text, states in sites.items():
+        message, _, hint = text.partition(HINT)
+        failure = ShownFailure.of_message(f"{', '.join(state.site.name for state in states)}: {message}", hint)
+        changed = [state.site.name for state in states if history.may_have_changed(state)]
+        now = f"this run may have changed {first(changed, NAMED)}" if changed else "this run has changed nothing there"
+        yield from plain(replace(failure, now=[now]).lines(), UNWRAPPED)
 
 
 def _group_sites_by_text(texts: Iterable[tuple[str, str]]) -> Iterator[str]:

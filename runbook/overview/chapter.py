@@ -103,7 +103,7 @@ def readiness(result: preflight.Preflight, hosts: Hosts) -> CheckOutcome:
         causes = "; ".join(f"{finding.subject}: {finding.evidence}" for finding in unknown)
         return CheckOutcome.not_evaluated(f"no problem was found, but some checks are unknown: {causes}")
     text = "; ".join(f"{finding.subject}: {finding.evidence}" for finding in problems) or "no host has a problem"
-    hint = "follow the hints of `runbook check SITE`, or leave out a host with --hosts or `read_only: true`"
+    hint = next((finding.hint for finding in problems), None)
     outcome = CheckOutcome(not problems, text, result.frame.reset_index(), hint, blocks=True)
     return outcome.blaming(*(finding.subject for finding in problems))
 

@@ -5,7 +5,7 @@ All hosts are read over SSH at the same time (`host_report`), and their facts ar
 
 import itertools
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import pandas as pd
 from markupsafe import Markup
@@ -86,11 +86,13 @@ class Preflight:
 
     def describe_troubles(self) -> list[ShownFailure]:
         """Return the rows of the second table as failures. After a problem, the last one states what holds."""
-        failures = [ShownFailure.of_finding(item, item.evidence) for item in reversed(self._list_troubles())]
+        troubles = reversed(self._list_troubles())
+        named = (replace(item, cause=f"{item.evidence} ({item.cause})") for item in troubles)
+        failures = [ShownFailure.of_finding(item, "") for item in named]
         if self.ok or not failures:
             return failures
         again = NextAction("Then check again", "runbook check SITE")
-        return [*failures[:-1], *conclude(failures[-1:], "", ["this check has changed nothing"], [again])]
+        return [*failures[:-1], *conclude(failures[-1:], "", ["nothing was changed: a check only reads"], [again])]
 
     def _list_troubles(self) -> list[Finding]:
         """Return problems, warnings and unknowns: one finding for equal hosts, with its check as the cause."""

@@ -1,9 +1,10 @@
 """Findings: what a diagnosis found wrong with the cluster, with cause, evidence and hint."""
 
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field, fields
 from enum import StrEnum
 from itertools import takewhile
+from operator import attrgetter
 from typing import Any, ClassVar, Self
 
 from markupsafe import Markup
@@ -207,6 +208,8 @@ class Findings:
 
     COLUMNS: ClassVar = ["host", "cause", "evidence", "hint"]
     ITEM: ClassVar[type[Finding]] = Finding
+    advise: ClassVar[Callable[[Finding], str]] = attrgetter("way_out")
+    """Words the next action in the table. A notebook sets its own."""
 
     def __iter__(self) -> Iterator[Finding]:
         return iter(self.items)
@@ -221,7 +224,7 @@ class Findings:
     @property
     def table(self) -> Table:
         """The findings as a table."""
-        rows = [(item.subject, item.marked_cause, item.evidence, item.way_out) for item in self]
+        rows = [(item.subject, item.marked_cause, item.evidence, Findings.advise(item)) for item in self]
         frame = pd.DataFrame(rows, columns=self.COLUMNS)
         return Table(frame, self._heading, states=("cause",), headings={"host": "where"})
 

@@ -10,6 +10,8 @@ lazy from rich.text import Text
 from runbook._util.stdio import VISIBLE
 
 INDENT = "  "
+UNWRAPPED = 10_000
+"""The width for a pipe or a file: nothing is wrapped or truncated, so that other programs see whole names."""
 _WORD = re.compile(r"( *)((?:`[^`]*`|[^ ])+)")
 """Blanks, and the word after them. What stands in backticks counts as one word."""
 

@@ -4,7 +4,7 @@ import re
 from dataclasses import dataclass, replace
 from typing import Self
 
-_LAST_COMMAND = re.compile(r"(?s)(.*?)(?:(?:^|,? then | )run)?: (runbook [^`;\n]+)")
+_LAST_COMMAND = re.compile(r"(?s)(.*?): (runbook [^`;\n]+)")
 _WITHOUT_SITE = re.compile(r"`(runbook (?:status|board|console|check|plan|verify|apply|operate \w+))`")
 _SITE = re.compile(r"(?<= )SITE\b")
 
@@ -24,7 +24,7 @@ class NextAction:
     def of_hint(cls, hint: str | None) -> Self:
         """Return the action of a hint. A command of the runbook after its last colon becomes the `command`."""
         if match := _LAST_COMMAND.fullmatch(hint or ""):
-            return cls(match[1].rstrip(",;"), match[2])
+            return cls(match[1], match[2])
         return cls(hint or "")
 
     def on_site(self, site: str) -> Self:
@@ -48,7 +48,7 @@ def fill_in_site(text: str, site: str) -> str:
 
 def as_sentence(text: str, end: str = ".") -> str:
     """Return a clause with a capital and an `end`. A leading name stays, and a last path gets no full stop."""
-    if re.match(r"(?!(?:runbook|sudo|sshd?|systemctl|yum|docker|dmesg|rclone) )[a-z]+[ ,]", text):
+    if re.match(r"(?!(?:runbook|sudo|sshd?|systemctl|yum|docker|dmesg|rclone) )[a-z]+(?:[ ,]|$)", text):
         text = text[0].upper() + text[1:]
     is_open = end != "." or re.search(r"(?:^| )(?:[\w']+|.*[`)])$", text)
     return text + end if text and is_open else text

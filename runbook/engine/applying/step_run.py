@@ -166,7 +166,7 @@ class StepRun:
             return f"{made}{error}"
         if self.pending is None:
             return ""
-        return f"the change was made, but the host still does not show the desired state:\n{self.pending.diff}"
+        return f"the change was made, but the host still differs (- as found, + as desired):\n{self.pending.diff}"
 
     @property
     def accepted(self) -> tuple[Status, str, str]:

@@ -23,6 +23,7 @@ from runbook.operations.adopt.mistakes import left_behind, mistakes
 from runbook.operations.adopt.nightly import NightlyOptions
 from runbook.operations.adopt.parameters import parameters
 from runbook.operations.adopt.protection import missing_secrets
+from runbook.operations.adopt.survey import UnknownKey
 from runbook.operations.adopt.workload import MarathonWorkload
 from runbook.overview.host_report import has_loopback_as_found
 from runbook.site import ROLES, Role, Site
@@ -85,6 +86,7 @@ def adopt(addresses: Sequence[str], access: Access, path: Path, nightly: Nightly
     if not discovery.surveys:
         reasons = "\n".join(f"{address}: {reason}" for address, reason in discovery.unreachable.items())
         hint = "correct the addresses, or --user, --key and --known-hosts; for a password, add --ask-password"
+        hint = next((reason.hint for reason in discovery.unreachable.values() if isinstance(reason, UnknownKey)), hint)
         raise HostUnreachable(f"no host answered\n{reasons}", hint)
     workload = MarathonWorkload.ask(discovery, access)
     draft = parameters(discovery, access, unique_names([path.stem])[0], workload.apps)

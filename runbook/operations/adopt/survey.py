@@ -13,7 +13,7 @@ from typing import Any
 
 from runbook.cluster.access.installed import RULES, HostAccess, InstalledAccess
 from runbook.engine.hosts import Hosts
-from runbook.errors import AuthenticationRefused, StepFailed
+from runbook.errors import AuthenticationRefused, HostKeyUnknown, StepFailed
 from runbook.hosts.facts import Found, HostFacts, Unknown
 from runbook.hosts.facts.daemons import ProcessSearch
 from runbook.hosts.facts.docker import DAEMON_NAMES, DAEMON_WORD, UNIT, daemon_json
@@ -459,7 +459,17 @@ class RefusedLogin(str):
     """The reason why a host has no survey, if the host has refused the login."""
 
 
+class UnknownKey(str):
+    """The same, if its key is not known. `hint` tells how to add it."""
+
+    hint = ""
+
+
 def _describe_failure(result: Unknown) -> str:
+    if isinstance(result.error, HostKeyUnknown):
+        reason = UnknownKey(result)
+        reason.hint = result.error.hint or ""
+        return reason
     return RefusedLogin(result) if isinstance(result.error, AuthenticationRefused) else str(result)
 
 

@@ -33,14 +33,14 @@ def briefing(record: ShownRecord) -> list[Line]:
 
 def _arrange_parts(record: ShownRecord) -> list[Line]:
     """Return the parts of the briefing, with failures and the next command last."""
+    ending = [list(failures.lines(record)), [*operations.conclusion(record), *next_command.lines(record)]]
     return paragraphs(
         notes.unfinished(record),
         _format_main_result(record),
         unconfirmed.lines(record),
         gates.lines(record),
         [*approvals.lines(record), *gaps.lines(record), *notes.lines(record)],
-        failures.lines(record),
-        [*operations.conclusion(record), *next_command.lines(record)],
+        *(reversed(ending) if record.history.outcome.is_failure else ending),
     )
 
 

@@ -76,7 +76,7 @@ class NotebookAdvice:
     def _render_action(self, action: NextAction) -> Markup:
         action = replace(action, text=_ANOTHER_RUN.sub(RUN_ALL, action.text))
         commands = action.command.splitlines()
-        sentence = self.render_text(action.sentence)
+        sentence = self.render_text(re.sub(r"(?i) ?\brun:$", "", action.sentence))
         if action.host:
             return html(t"{sentence}<br><code>{action.command}</code>")
         steps = [self._render_command(command) for command in commands]

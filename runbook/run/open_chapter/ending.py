@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
+from runbook._util.wording import chapter_heading
 from runbook.engine import outcomes
 from runbook.engine.modes import Mode
 from runbook.engine.outcomes import Outcome
@@ -57,7 +58,7 @@ def find_error(chapter: Chapter, summary: Summary) -> ChapterFailed | DriftFound
     history = summary.chapter
     hosts = [host.name for host in chapter.site.hosts]
     differences = history.differences(hosts) if chapter.mode is Mode.VERIFY or history.outcome is Outcome.DRIFT else []
-    heading = f"{chapter.number} {chapter.title}: {history.outcome}"
+    heading = f"{chapter_heading(chapter.number, chapter.title)}: {history.outcome}"
     message = "\n".join([heading, *history.failures(hosts), *summary.rollback.list_lines(), *differences])
     if history.outcome.is_failure:
         return ChapterFailed(message, RERUN, result=summary)

@@ -93,7 +93,7 @@ class ChapterRun:
         self.values = StoredValues(chapter, self.scope)
         self.facts = FactKeeping(chapter, self.scope, expects_reads=expects_reads)
         self.diagnosis = SectionDiagnosis(chapter, self.sections)
-        self.failures = FailureDisplay(self)
+        self.failures = FailureDisplay(chapter, self.sections, self.own_cells)
         self.panels = LivePanels()
         self.launcher = Launcher.detect(is_page=chapter.is_page)
         if self.launcher.supervisor is not None:
@@ -103,7 +103,7 @@ class ChapterRun:
         self._is_finished = False
         self._has_closed = False
         self._inputs: Inputs | None = None
-        self.ending: Summary | RunbookError | None = None  # what the last cell shows
+        self._ending: Summary | RunbookError | None = None  # what the last cell shows
         self._may_leave_files = False
         self._rolled_back: Sequence[StepEvent] = ()
         self._own_commands: list[str] = []
@@ -139,7 +139,7 @@ class ChapterRun:
         self._record = ChapterRecord(self.chapter, self.launcher, observe, inputs)
         self.chapter.directory = self._record.directory
         ChapterRun.open_chapter = self.chapter
-        FailureDisplay.last = self.failures
+        FailureDisplay.last, self.failures.is_open = self.failures, True
         NamedHosts.of_open_chapter = self.scope.hosts
         exit_handlers.register(self.chapter.close)
         self._record.write_start()
@@ -350,7 +350,8 @@ class ChapterRun:
         summary = self._record_outcome(is_abandoned=has_refused)
         summary = replace(summary, is_reviewable=self.launcher.standalone is not None and self._record.is_own)
         error = ending.find_error(self.chapter, summary)
-        self.ending = error or summary
+        self._ending = error or summary
+        self.sections.last_error = error
         if error is not None and self.launcher.is_by_hand:  # a traceback could show the table only as text
             display(summary)
             error.displayed = True
@@ -420,7 +421,7 @@ class ChapterRun:
             return
         if self._guard is not None:
             self._guard.is_closing = True
-        ChapterRun.open_chapter = None
+        ChapterRun.open_chapter, self.failures.is_open = None, False
         NamedHosts.of_open_chapter = None
         is_left = self._is_left()
         error = sys.exception()
@@ -432,12 +433,12 @@ class ChapterRun:
             cleanup.callback(setattr, self, "_has_closed", True)
             cleanup.callback(self._remembering.close)
             cleanup.callback(self._record.close)
-            cleanup.callback(lambda: self._record.keep_notebook(self.ending or error, is_left=is_left))
+            cleanup.callback(lambda: self._record.keep_notebook(self._ending or error, is_left=is_left))
             cleanup.callback(release)
             cleanup.callback(self.facts.end)
             cleanup.callback(self.panels.close)
             if is_left:
-                self.ending = self._record_outcome(is_abandoned=True)
+                self._ending = self._record_outcome(is_abandoned=True)
             self.own_cells.stop_counting()
             self._roll_back_untried_files()
             if reason := self._find_interruption():

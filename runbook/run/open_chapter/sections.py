@@ -13,6 +13,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime
 
+from IPython.display import display
+
 from runbook import events
 from runbook.engine import outcomes
 from runbook.engine.modes import Mode
@@ -23,7 +25,6 @@ from runbook.hosts.facts.cache import cache
 from runbook.hosts.ssh.silence import are_all_silent
 from runbook.records.failure_parts import failure_parts
 from runbook.records.section_history import SectionHistory, last_runs
-from runbook.run.open_chapter.failures import display_result
 lazy from runbook.run.chapter import Chapter
 
 
@@ -38,7 +39,7 @@ class ChapterMisused(RuntimeError):
 class SectionLog:
     """The sections of one chapter. `started` has each run of a section in order, `running` the one in progress.
 
-    `last_error` has ended the last section that did not end well.
+    `last_error` has ended the last section that did not end well, or the chapter.
     """
 
     def __init__(self, chapter: Chapter) -> None:
@@ -183,3 +184,10 @@ def _build_read_at_field() -> dict[str, str]:
         return {}
     oldest = datetime.fromtimestamp(min(cache.used), UTC)
     return {"read_at": oldest.isoformat(timespec="milliseconds").replace("+00:00", "Z")}
+
+
+def display_result(error: BaseException) -> None:
+    """Display the `result` that an error carries, unless it has none or it was displayed before."""
+    result = getattr(error, "result", None)
+    if result is not None and not getattr(error, "displayed", False):
+        display(result)

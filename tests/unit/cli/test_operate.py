@@ -181,8 +181,8 @@ def test_operation_prints_each_result_once_and_harmless() -> None:
         "top 12 ␛[2J*** --password=***",
         "",
         "✗ node1: dusty shelf",
-        "3 mm",
-        "hint: wipe it",
+        "Evidence: 3 mm",
+        "Next: Wipe it.",
         "",
         "Survey (2): drift on node1",
         "≠ duster: is missing",
@@ -274,7 +274,7 @@ def test_measurements_are_counted_by_kind() -> None:
 def test_findings_share_their_hint_which_stays_readable() -> None:
     hint = "start it with --http_credentials and restart"
     (event,) = recorded(Findings("site", tuple(Finding(host, "open", "password=abcdef", hint) for host in "ab")))
-    assert shown(event) == ["✗ a, b: open", "  password=***", f"  hint: {hint}"]
+    assert shown(event) == ["✗ a, b: open", "  Evidence:    password=***", f"  Next:        S{hint[1:]}."]
 
 
 @pytest.mark.usefixtures("survey")
@@ -336,7 +336,7 @@ def test_each_error_of_an_operation_is_printed_once(survey: None, mode: str, err
     )
     Path("own/survey.py").write_text(text.replace("DriftFound", "StepFailed"))
     output = run(f"operate survey {SITE} --mode {mode}", 1).output
-    messages = "the handle is missing", error.removeprefix("node1: "), "mend it"
+    messages = "the handle is missing", error.removeprefix("node1: "), "Mend it"
     assert [output.count(message) for message in messages] == [1, 1, 1], output
 
 

@@ -233,7 +233,7 @@ def test_a_failed_step_ends_its_host(fleet: Fleet) -> None:
     ("step", "messages"),
     [
         (Command("mute", "false", "exit 4"), ["node1: mute: run: exited with status 4"]),
-        (Command("idle", "echo still so; false", "true"), ["still does not show the desired state", "-still so"]),
+        (Command("idle", "echo still so; false", "true"), ["the host still differs", "-still so"]),
     ],
 )
 def test_a_change_that_fails_or_has_no_effect_is_a_failure(fleet: Fleet, step: FactStep, messages: list[str]) -> None:
@@ -748,7 +748,7 @@ def test_a_refused_gate_skips_its_hosts_only(fleet: Fleet) -> None:
     assert "restart-docker on node1" in refused.value.message
     assert "containers end" in refused.value.message
     assert "node2" not in refused.value.message
-    assert "--yes" in str(refused.value.hint)
+    assert "--approve restart-docker" in str(refused.value.hint)
     assert [step.summary for step in result if step.host == "node1"][1:] == [
         "gate 'restart-docker' was not approved",
         "another step of this host: gate 'restart-docker' was not approved",

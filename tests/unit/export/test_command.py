@@ -100,12 +100,12 @@ def test_a_bad_source_writes_nothing(data: Any, message: str) -> None:
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ("base_imag: x", "did you mean base_image?"),
-        ("apps: {/web: {nam: x}}", "did you mean name?"),
-        ("apps: {/wep: {skip: true}}", "did you mean /web?"),
+        ("base_imag: x", "Did you mean base_image?"),
+        ("apps: {/web: {nam: x}}", "Did you mean name?"),
+        ("apps: {/wep: {skip: true}}", "Did you mean /web?"),
         ("apps: {/web: {plain: [env.X]}}", "env.X is not a field that can contain a secret"),
         ("apps: {/web: {accept: [id]}}", "the report has no remark on id"),
-        ("all_apps: {accept: [old-clusters]}", "did you mean old-cluster?"),
+        ("all_apps: {accept: [old-clusters]}", "Did you mean old-cluster?"),
         ("all_apps: {service_type: NodePort}", "has no effect on Compose"),
         ("all_apps: {replace: {' ': x}}", "not a text to replace"),
         ("all_apps: {user: nobody}", "not a numeric user"),
@@ -227,7 +227,7 @@ def test_a_site_is_only_read_and_its_images_are_pinned(cluster: Loopback) -> Non
         (302, "", 0, "2 of 2"),
         (503, "", 3, "differs"),
         (200, "--new /queue={}", 2, "no running task of /queue is known"),
-        (200, "--new /wep={}", 2, "did you mean /web?"),
+        (200, "--new /wep={}", 2, "Did you mean /web?"),
         (200, "--new /web:1={}", 2, "/web has no port with index 1"),
     ],
 )
@@ -241,7 +241,7 @@ def test_compare(cluster: Loopback, status: int, options: str, expected: int, su
     ("check", "is_one_server", "expected", "summary"),
     [
         ({"portIndex": 0}, True, 2, "(port index 0) are the same"),
-        ({"portIndex": 1}, False, 2, "add --new /web:1=HOST:PORT"),
+        ({"portIndex": 1}, False, 2, "Add --new /web:1=HOST:PORT"),
         ({"portIndex": 2}, False, 3, "1 of 2 probes the same, 1 not evaluated"),
     ],
 )

@@ -197,7 +197,7 @@ def test_an_update_with_a_fixed_port_needs_a_spare_node_or_a_stop() -> None:
 @pytest.mark.parametrize(
     ("own", "general", "message"),
     [
-        ("volumes: {/var/log/web: scratch}", "", "name one of /certs, /logs"),
+        ("volumes: {/var/log/web: scratch}", "", "Name one of /certs, /logs"),
         ("volumes: {/logs: tmp}", "", "scratch"),
         ("volumes: {/logs: scratch}, may_be_empty: [/logs]", "", "no volume with data at /logs"),
         ("secret_files: [/logs/key]", "", "is in the volume /logs, which may have other files"),

@@ -37,7 +37,7 @@ def test_a_parameter_file_with_problems_is_refused(tmp_path: Path) -> None:
     result = console(tmp_path, 8600, text=site(8600).replace("node1", "node 1").replace("zookeeper: {", "zookeper: {"))
     assert result.exit_code == 2
     assert "site.yml:2" in result.output
-    assert "did you mean zookeeper?" in result.output
+    assert "Did you mean zookeeper?" in result.output
 
 
 def test_a_site_without_a_registry_is_refused(tmp_path: Path) -> None:
@@ -51,7 +51,7 @@ def test_an_unreachable_registry_is_reported(tmp_path: Path) -> None:
     result = console(tmp_path, port)
     assert result.exit_code == 1
     assert f"127.0.0.1:{port}" in result.output
-    assert "hint:" in result.output
+    assert "Next:" in result.output
     assert "token" not in result.output
 
 

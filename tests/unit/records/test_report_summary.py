@@ -10,7 +10,6 @@ from nbformat.v4 import new_markdown_cell, new_notebook
 
 from runbook.engine.modes import Mode
 from runbook.records import closing, index, record, report
-from runbook.records.briefing.failures import text as failure_text
 from runbook.records.history import ChapterHistory, History
 from runbook.records.notebook_outputs import outputs_of
 from tests.support.paths import PAYLOADS
@@ -60,11 +59,10 @@ def test_a_rollback_has_cause_state_and_hint_before_its_changes() -> None:
     parts = [
         "✗ failed mesos-master apply on lab",
         "It printed 'warning' is not a valid logging level",
-        "mesos.master.flags.logging_level (lab.yml:18)",
-        "node1, node3: not changed by this section",
-        "Hint correct the setting",
+        "mesos.master.flags.logging_level in lab.yml:18",
+        "All changes of this run were rolled back.",
+        "Next Correct the setting. Then plan again: runbook plan SITE --chapters 2",
         "(none) warning node2 ↶ rolled back",
-        "Then: runbook plan SITE --chapters 2",
     ]
     assert sorted(parts, key=text.index) == parts
 
@@ -114,7 +112,7 @@ def test_notes_are_markdown_without_html_or_remote_pictures_or_stock_prose(tmp_p
 
 
 def test_record_is_closed_although_it_cannot_be_summed_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(failure_text, "list_causes", lambda shown: {}["missing"])
+    monkeypatch.setattr(report, "describe_run", lambda shown: {}["missing"])
     directory = full(tmp_path)
     closing.close(directory)
     text = read_first_screen((directory / "report.html").read_text())

@@ -183,7 +183,7 @@ def test_failed_section_does_not_end_plan_and_verify(
     ]
     shown = capsys.readouterr()
     assert "results of all hosts" in shown.out
-    assert "section 1.1 failed: node1 failed\n  hint: repair node1\n" in shown.err
+    assert "✗ node1 failed\n  Next:        Repair node1.\n" in shown.err
     assert shown.err.count("Traceback") == 1  # of the KeyError, which is unexpected
 
 

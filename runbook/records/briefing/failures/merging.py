@@ -55,21 +55,22 @@ def group_by_dead_host(failures: Sequence[Failure], addresses: Mapping[str, str]
 
 
 def attach_causes(failures: Sequence[Failure]) -> list[Failure]:
-    """Move each finding into the failed check that it explains, and return the remaining failures.
+    """Move each finding into the failure that it was sought for, and return the remaining failures.
 
-    The first finding's action replaces the check's hint, which knew only the symptom.
+    The first finding's action replaces the hint of a check, which knew only the symptom.
     """
     remaining = []
     for finding in failures:
-        symptoms = (other for other in failures if other.claims and not (other.logs or other.found_in))
-        symptom = next((other for other in symptoms if set(other.places) & set(finding.found_in)), None)
+        symptoms = (other for other in failures if not other.found_in and set(other.places) & set(finding.found_in))
+        symptom = next(symptoms, None)
         if symptom is None or finding.claims or finding.is_dead_host:
             remaining.append(finding)
             continue
         symptom.causes.append(finding)
+        symptom.sequels += finding.sequels
         if finding.action and not (symptom.action or symptom.is_way_on):
             symptom.action = finding.action
-            symptom.hint = symptom.hint if symptom.keeps_hint else ""
+            symptom.hint = "" if symptom.claims and not symptom.keeps_hint else symptom.hint
     return remaining
 
 

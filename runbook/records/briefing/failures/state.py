@@ -34,7 +34,7 @@ def describe_state(record: ShownRecord, explained: Sequence[str] = ()) -> list[s
     """Return sentences on what the run has left. `explained` are the subjects whose state a failure tells itself."""
     history = record.history
     if history.mode is not Mode.APPLY:
-        return [f"This {history.mode} has changed nothing."]
+        return [f"Nothing was changed: a {history.mode} only reads."]
     account = find_account(history)
     sentences = list(account.standing) if account else _describe_changes(record, explained)
     return [*sentences, *history.describe_open_restarts()]

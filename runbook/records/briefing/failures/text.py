@@ -1,5 +1,6 @@
 """Put the failures of a record into their shape, for the briefing, the report and a notebook."""
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 
@@ -66,26 +67,32 @@ def _shape_failure(record: ShownRecord, failure: Failure, way_on: NextAction) ->
         details,
         [row for row in _list_evidence(record, failure) if row[1]],
         [f"{record.hosts(hosts)}: {text}" for text, hosts in _group_names_by_text(failure.state).items()],
-        list(filter(None, [*hints, failure.action])),
+        list(filter(None, [failure.action, *hints])),
         [row for row in _list_folded(record, failure) if row[1]],
     )
 
 
 def _list_evidence(record: ShownRecord, failure: Failure) -> Iterator[Row]:
-    if not (failure.is_dead_host or failure.evidence or failure.logs):  # otherwise the heading says enough
+    if not (failure.found_in or failure.evidence or failure.logs):  # otherwise the heading says enough
         yield "Expected", _abbreviate_names(record, failure.claims)
     yield "Evidence", failure.evidence if record.verbose else drop_ids(failure.evidence)
     yield PRINTED, evidence(*failure.logs)
     for cause in failure.causes:
-        yield "Cause", ": ".join(filter(None, [record.hosts(cause.hosts), cause.message]))
+        yield (
+            "Also found" if failure.logs else "Cause",
+            ": ".join(filter(None, [record.hosts(cause.hosts), cause.message])),
+        )
         yield "Evidence", drop_ids(cause.evidence)
     for text in _format_suspected_parameters(record, failure.parameters):
         yield "Parameter", text
+    yield (
+        "Also failed",
+        _abbreviate_names(record, [*(failure.claims if failure.is_dead_host else ()), *failure.sequels]),
+    )
 
 
 def _list_folded(record: ShownRecord, failure: Failure) -> Iterator[Row]:
     yield "Checks", _abbreviate_names(record, failure.claims)
-    yield "Also failed", _abbreviate_names(record, failure.sequels)
     yield "Plan hash", failure.gate.plan if failure.gate else ""
     yield "Whole log", "\n".join(filter(None, failure.logs))
 
@@ -93,15 +100,22 @@ def _list_folded(record: ShownRecord, failure: Failure) -> Iterator[Row]:
 def _format_heading(record: ShownRecord, failure: Failure, cause: str) -> str:
     """Return `HOSTS: STEP: CAUSE (PLACE)`, without the parts that another one implies, or more than `NAMED` steps."""
     steps = list(dict.fromkeys(failure.steps))
-    is_of_service = bool(steps) and record.addresses.keys().isdisjoint(failure.hosts)
-    hosts = record.hosts(failure.hosts)
+    hosts = record.hosts(failure.hosts or _find_hosts_by_address(record, cause))
     cause = cause.removeprefix(f"{hosts}: ")
-    if len(steps) > NAMED or (is_of_service and all(step.split()[-1] in cause for step in steps)):
+    if len(steps) > NAMED:
         steps = []
-    heading = ": ".join(filter(None, ["" if is_of_service else hosts, ", ".join(steps), cause]))
+    elif steps and all(step.startswith("app /") for step in steps):  # the service is always Marathon
+        hosts, steps = "", [step for step in steps if step.removeprefix("app ") not in cause]
+    heading = ": ".join(filter(None, [hosts, ", ".join(steps), cause]))
     if failure.places and (record.verbose or not record.history.request.get("operation")):
         heading += f" ({_format_places(record, failure.places)})"
     return heading
+
+
+def _find_hosts_by_address(record: ShownRecord, cause: str) -> list[str]:
+    """Return the host whose login a cause begins with, such as `root@192.0.2.1:22`."""
+    login = re.match(r"[\w.-]+@(\S+):\d+ ", cause)
+    return [name for name, address in record.addresses.items() if login and address == login[1]][:1]
 
 
 def _format_places(record: ShownRecord, places: Sequence[str]) -> str:

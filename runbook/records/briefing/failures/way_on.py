@@ -38,6 +38,8 @@ def find_way_on(record: ShownRecord, failures: Sequence[Failure]) -> NextAction:
         return NextAction()
     gates = [failure.gate.name for failure in failures if failure.gate]
     then = "Then " if hints or any(failure.action for failure in failures) else ""
+    if not then and any(failure.parameters for failure in failures):
+        then = "Correct the parameter, then "
     if not history.options:
         return NextAction() if gates and hints else NextAction(f"{then}run the notebook again")
     if history.awaits_rollback:
@@ -65,8 +67,13 @@ def _build_resume_command(record: ShownRecord) -> str:
 
 
 def _build_approve_options(record: ShownRecord, gates: Sequence[str]) -> str:
-    """Return the options that approve these gates. No other approval is renewed: its cost is not shown."""
-    options = "".join(f" --approve {gate}" for gate in dict.fromkeys(gates))
+    """Return the options that approve these gates, and keep what `--approve` has allowed in the failed sections.
+
+    Without those, the next run would stop at the earlier gate. No other approval is renewed: its cost is not shown.
+    """
+    failed = (section for _, section in record.sections if section.outcome.is_failure)
+    kept = [gate.name for section in failed for gate in section.gates if gate.is_approved and gate.how == "--approve"]
+    options = "".join(f" --approve {gate}" for gate in dict.fromkeys([*kept, *gates]))
     if record.history.opened["parameters"].get("require_reason"):
         options += " --reason TEXT"
     return options

@@ -256,12 +256,13 @@ class AppStep[State](ApiStep[Marathon, State]):
         findings = cast(Findings, error.result)
         app = None
         with suppress(ServiceError):  # the findings have reported a Marathon that does not answer
-            app = client.find(self.name)
+            if any(self.name in deployment.get("affectedApps", ()) for deployment in client.deployments()):
+                app = client.find(self.name)
         causes, hint, parts = summarize(self.site, findings), error.hint or "", ErrorParts()
         if stuck := next((finding for finding in findings if finding.id == STUCK.id), None):  # the new version is good
             hint = f"{stuck.hint}: `{stuck.command}`; then repeat this command"
-        elif app is not None and app["deployments"]:
-            failed = FailedApp.ask(self.site, client, MarathonApp.of(app))
+        elif app is not None:
+            failed = FailedApp.ask(self.site, client, MarathonApp.of(app), is_deploying=True)
             causes = [failed.end] if failed.end else causes
             hint = failed.advise(next((finding.hint for finding in findings), hint))
             parts = failed.parts

@@ -39,11 +39,11 @@ class FailedApp:
     revert: str = ""
 
     @classmethod
-    def ask(cls, site: Site, marathon: Marathon, app: MarathonApp) -> Self:
+    def ask(cls, site: Site, marathon: Marathon, app: MarathonApp, *, is_deploying: bool = False) -> Self:
         """Ask Marathon for the app's versions, and read the logs of its last failed task on its host."""
         with ExaminedCluster(site) as cluster:
             revert = ""
-            if app.changed_at and cluster.time - (seconds(app.changed_at) or 0.0) < NEW:
+            if app.changed_at and (is_deploying or cluster.time - (seconds(app.changed_at) or 0.0) < NEW):
                 with suppress(ServiceError):  # the failure must be shown without that offer too
                     revert = find_revert_command(site, marathon, app.id, app.changed_at)
             if (failure := find_failure(app, cluster.time)) is None:
@@ -59,9 +59,9 @@ class FailedApp:
 
     @property
     def parts(self) -> ErrorParts:
-        state = f"it is {app_state(self.app)} ({task_counts(self.app)})"
+        state = f"{app_state(self.app)} ({task_counts(self.app)})"
         if app_state(self.app) == "running":
-            state = "it runs only between two crashes"
+            state = "runs only between two crashes"
         state += ". Marathon has the new version, and keeps trying it" if self.revert else ". Marathon keeps trying it"
         logs = ((self.host, self.printed),) if self.printed else ()
         return ErrorParts(state=((self.app.id, state),), logs=logs, is_way_on=bool(self.revert))

@@ -37,6 +37,7 @@ from runbook.services.marathon.apps.completeness import (
 )
 from runbook.services.marathon.apps.data import MOVE_DATA, AppTransition
 from runbook.services.marathon.apps.deployments import DeployedApp, only_scales
+from runbook.services.marathon.apps.diagnose import explain_app, summarize
 from runbook.services.marathon.apps.fit import slaves_of
 from runbook.services.marathon.apps.listing import AppListing
 from runbook.services.marathon.apps.mounted import find_former_files
@@ -331,11 +332,14 @@ def judge_running(site: Site, apps: Sequence[App]) -> CheckOutcome:
     with ExaminedCluster(site) as cluster:
         dying = find_dying_apps(cluster, [app for app in apps if is_rolled_out(app)])
     if incomplete := [app for app in apps if not (is_rolled_out(app) or _is_only_drift(app))]:
-        hint = "run in mode apply: it waits for the instances, and explains what keeps them from running"
-        return CheckOutcome(False, _describe_counts(incomplete), apps_table(incomplete), hint)
+        with Marathon.of(site) as marathon:
+            findings = explain_app(marathon, incomplete[0]["id"], lambda: slaves_of(site))
+        text = "\n".join([_describe_counts(incomplete), *summarize(site, findings)])
+        hint = next((finding.hint for finding in findings), "wait until its instances have started")
+        return CheckOutcome(False, text, apps_table(incomplete), hint)
     if dying:
         texts = [f"{item.app.id} keeps dying: {item}; the last one {describe_death(item.deaths[0])}" for item in dying]
-        return CheckOutcome(False, first(texts, NAMED), hint="`runbook status` names the cause", final=True)
+        return CheckOutcome(False, first(texts, NAMED), hint="find the cause: runbook status SITE", final=True)
     instances = sum(app["instances"] for app in apps)
     return CheckOutcome(True, f"{plural(len(apps), 'app')} with {plural(instances, 'instance')}")
 

@@ -63,9 +63,8 @@ def test_a_refusal_explains_only_the_approval_that_was_meant_for_it(
 ) -> None:
     with pytest.raises(GateRefused) as refusal:
         approval.require(WRITING)
-    *explanations, plan = refusal.value.message.removeprefix(refusal.value.parts.recorded[0]).strip().splitlines()
+    explanations = refusal.value.message.removeprefix(refusal.value.parts.recorded[0]).strip().splitlines()
     assert [explanation in line for line in explanations] == [True] * bool(explanation)
-    assert plan == f"plan: {REQUEST.plan}"
     assert ("--reason TEXT" in refusal.value.hint) is approval.require_reason
     assert [(event["answer"], event["by"]) for event in emitted] == [("refused", "")]
 
@@ -127,7 +126,7 @@ def test_a_gate_needs_two_persons_if_any_rule_that_covers_it_does(
 def test_the_second_person_is_asked_only_after_the_first_has_approved(emitted: list[events.Event]) -> None:
     asked = []
     approval = replace(TWO, second=lambda request, answer: asked.append(answer.how) or "bob")
-    with pytest.raises(GateRefused, match="plan: "):
+    with pytest.raises(GateRefused, match="--approve change-app"):
         replace(approval, yes=False).ask("change-app", "change?")
     assert approval.ask("upgrade", "upgrade?", covers=("change-app",)).approved
     assert (asked, emitted[-1]["second"], emitted[-1]["covers"]) == (["--yes"], "bob", ["change-app"])

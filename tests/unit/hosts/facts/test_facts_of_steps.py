@@ -58,7 +58,7 @@ def test_each_change_is_confirmed_before_the_next_one_undoes_it(fleet: Fleet) ->
 
 
 def test_a_change_without_effect_fails(fleet: Fleet) -> None:
-    with pytest.raises(ApplyFailed, match="does not show the desired state"):
+    with pytest.raises(ApplyFailed, match="the host still differs"):
         statuses(fleet, Note("a", command="true"))
 
 

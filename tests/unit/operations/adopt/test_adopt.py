@@ -441,7 +441,7 @@ def test_host_that_refuses_the_login_is_named(fleet: Fleet) -> None:
     fleet.know([])
     result = command(fleet)
     assert result.exit_code == 1
-    assert f"no host answered\n{fleet['node1'].address}: " in result.output
+    assert f"no host answered\n  {fleet['node1'].address}: " in result.output
 
 
 def test_existing_file_is_kept(fleet: Fleet) -> None:

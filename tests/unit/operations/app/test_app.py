@@ -109,7 +109,7 @@ def test_a_task_that_ends_after_its_deployment_fails_the_run(
 ) -> None:
     web.has({**WEB, "cmd": "serve 1"}, WEB)
     fail_while_watched(web, monkeypatch, replaced=replaced)
-    with pytest.raises(CheckFailed, match=r"(?s)the new tasks of /web end after their start.*status 127"):
+    with pytest.raises(CheckFailed, match="/web does not stay up: on node1, the command of the app is missing"):
         web.open(action, {"web": {**WEB, "cmd": "sevre"}}, approve_all=True).change()
 
 
@@ -119,7 +119,7 @@ def test_a_rerun_between_two_failures_fails_too(web: OneApp, monkeypatch: pytest
     fail_task(web.fake.apps["/web"], replaced=True, taskId="web.0")
     fail_while_watched(web, monkeypatch)
     version = {"version": "2016-05-01T00:00:00.000Z"} if action == "revert" else {}
-    with pytest.raises(CheckFailed, match="the new tasks of /web end after their start"):
+    with pytest.raises(CheckFailed, match="/web does not stay up"):
         web.open(action, {"web": WEB}, **version).change()
     assert [step["status"] for step in web.recorded("step")] == ["ok"]
 
@@ -145,7 +145,9 @@ def test_mesos_tells_whether_a_replaced_task_has_died(web: OneApp, monkeypatch, 
     with Marathon.of(site) as marathon:
         outcome = watch.watch_apps(site, marathon, {"/web"})
     assert outcome.holds == holds
-    assert ("watched them for 20 s" if holds else "/web: a task ended with status 0 after 8 s") in outcome.text
+    assert (
+        "watched them for 20 s" if holds else "/web does not stay up: a task ended with status 0 after 8 s"
+    ) in outcome.text
 
 
 def test_a_revert_does_not_carry_an_unfinished_scaling_to_an_earlier_release(web: OneApp) -> None:

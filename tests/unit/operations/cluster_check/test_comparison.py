@@ -51,7 +51,9 @@ def night(check: NightlyCheck, monkeypatch: pytest.MonkeyPatch) -> Callable[...,
 
 
 def test_new_worse_still_there_and_gone(night, check) -> None:
-    assert night(LOGS).startswith("⚠ new: node1: logs grow [host.logs-grow]\n  2 GB a day\n  hint: rotate them\n")
+    assert night(LOGS).startswith(
+        "⚠ new: node1: logs grow [host.logs-grow]\n  Evidence:    2 GB a day\n  Next:        Rotate them.\n"
+    )
     known = night(replace(LOGS, evidence="2500 MB a day", measure=2.5), BOOT)
     assert known.startswith("⚠ new: node1: rebooted")
     assert "⚠ for a day: node1: logs grow [host.logs-grow]\n" in known
@@ -90,7 +92,7 @@ def test_what_was_not_seen_is_not_gone(night, check, monkeypatch) -> None:
 def test_an_alarm_is_never_cut_for_what_raises_none(night, check, monkeypatch) -> None:
     monkeypatch.setattr(chapter.access, "findings", lambda _: [OPEN])
     text = night(*(replace(LOGS, cause=f"risk {number}", hint=f"repair {number}") for number in range(20)))
-    assert all(f"hint: repair {number}\n" in text for number in range(20))
+    assert all(f"Next:        Repair {number}.\n" in text for number in range(20))
     assert "⚠ new: open [authentication.zookeeper-open]\n" in text
 
 

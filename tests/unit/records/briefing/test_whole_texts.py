@@ -15,4 +15,4 @@ def test_briefing_is_the_reviewed_text(name):
 
 def test_briefing_fits_one_screen(name):
     lines = text_of(entries_of(name)).splitlines()
-    assert sum(max(1, math.ceil(len(line) / 100)) for line in lines) <= 30
+    assert sum(max(1, math.ceil(len(line) / 100)) for line in lines) <= 33

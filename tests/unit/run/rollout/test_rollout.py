@@ -158,7 +158,7 @@ def test_apply_stops_at_the_first_failure(tmp_path: Path) -> None:
     assert not (failed.directory / "01_nothing_to_do.ipynb").exists()
     table, error = failed.executed("fails").cells[-3].outputs
     assert "✗ /etc/conf" in table.data["text/plain"]
-    assert error.traceback == ["ApplyFailed: node1: conf: exit status 1\n  hint: look at node1"]
+    assert "✗ node1: conf: exit status 1 (section 1.5)\n  Next:        Look at node1.\n" in "".join(error.traceback)
 
 
 def test_drift_has_its_exit_status_and_active_checks_run(tmp_path: Path) -> None:
@@ -268,7 +268,7 @@ def test_chosen_chapters_run_and_the_record_goes_to_outputs(tmp_path: Path) -> N
     ("options", "message"),
     [
         (["--mode", "aply"], "'aply' is not one of 'plan', 'apply', 'verify'"),
-        (["--chapters", "7"], "chapters: there is no chapter 7\n  hint: available: 0"),
+        (["--chapters", "7"], "chapters: there is no chapter 7"),
         (["--notebooks", "missing"], "name the directory of the notebooks with --notebooks"),
         (["--nothing"], "No such option"),
         (["--cell-timeout", "0"], "0 is not in the range x>=1"),
@@ -301,7 +301,7 @@ def test_held_lock_is_an_error_without_traceback(tmp_path: Path) -> None:
     with SiteLock(Site.load(SITE), Holder("other@there", "theirs", os.getpid(), journal.utc_now())):
         done = invoke(chapters(tmp_path / "notebooks", "changes"), "--mode", "apply")
     assert done.result.exit_code == 1
-    assert "Error: another rollout of site practice is running: other@there" in done.result.stderr
+    assert "✗ another rollout of site practice is running: other@there" in done.result.stderr
     assert not Path("outputs").exists()
 
 
@@ -347,7 +347,7 @@ def test_notebook_that_cannot_be_written_is_the_reason(tmp_path: Path, monkeypat
     assert done.result.exit_code == 1
     (directory,) = record.all_of(tmp_path / "outputs")
     message = f"{directory}/00_nothing_to_do.ipynb: cannot be written: No space left on device"
-    assert f"Error: {message}\n" in done.result.stderr
+    assert f"✗ {message}\n" in done.result.stderr
     assert '"reason": "' + message in (directory / "record.json").read_text()
 
 
@@ -382,7 +382,7 @@ def test_interrupt_before_there_is_a_record_has_its_exit_status(
 
     monkeypatch.setattr(SiteLock, "take", interrupted)
     done = invoke(chapters(tmp_path / "notebooks", "changes"), "--mode", "apply")
-    assert (done.result.exit_code, done.result.stderr) == (130, "Error: interrupted\n")
+    assert (done.result.exit_code, done.result.stderr.splitlines()[0]) == (130, "✗ interrupted")
 
 
 def test_second_signal_is_answered_and_does_not_interrupt_closing(

@@ -185,8 +185,8 @@ def test_an_upgrade_that_is_stuck_after_an_election_is_not_rolled_back(cluster: 
     with pytest.raises(ApplyFailed) as raised:
         ScaledApp(site, app["id"], app["instances"], deadline=0).run(Mode.APPLY)
     assert STUCK.cause in raised.value.message
-    assert "?force=true" in raised.value.message
-    assert "roll" not in (raised.value.hint or "")
+    assert "?force=true" in raised.value.hint
+    assert "previous version" not in raised.value.hint
 
 
 def test_a_failing_readiness_check_is_named(cluster: Cluster) -> None:

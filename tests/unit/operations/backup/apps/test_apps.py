@@ -92,7 +92,7 @@ def test_a_restored_app_whose_tasks_keep_failing_is_reported(apps: Apps, restore
     backup = apps.save()
     apps.part().check_working(backup, restored)
     fail_task(apps.fake.apps["/web"])
-    with pytest.raises(CheckFailed, match=r"(?s)the new tasks of /web end after their start.*status 127"):
+    with pytest.raises(CheckFailed, match="/web does not stay up: on node1, the command of the app is missing"):
         apps.part().check_working(backup, restored)
     apps.part("/good").check_working(backup, restored)
 

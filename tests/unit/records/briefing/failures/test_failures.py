@@ -84,9 +84,11 @@ def test_one_cause_on_300_hosts_in_18_sections_is_one_entry():
     steps = [step(host["name"], f"root@{host['address']}:22 refused\n  hint: start sshd") for host in HOSTS]
     assert briefed([entry for n in range(18) for entry in section(of_steps(), *steps, number=f"5.{n}")]) == [
         "✗ all 300 hosts: service: root@n1.example:22 refused (sections 5.0, 5.1, 5.2 and 15 more)",
-        "  hint: start sshd",
-        "  shown for node1; likewise for the others",
-        "To continue: runbook apply --resume outputs/r",
+        "  (shown for node1; likewise for the others)",
+        "  Now:         This run has changed nothing.",
+        "  Next:        Start sshd.",
+        "               Then continue the run:",
+        "               runbook apply --resume outputs/r",
         "Whole log: runbook record show outputs/r --failed",
     ]
 
@@ -96,10 +98,10 @@ def test_logs_with_another_error_are_another_cause():
     entries = section(of_steps(), *(step(host, f"restart: {log}", output=log) for host, log in logs.items()))
     assert briefed(entries)[:3] == [
         "✗ node1, node2: service: restart failed (section 5.1)",
-        "  log: 12:00:01 error: no log driver named 'jsonn'",
+        "  It printed:  12:00:01 error: no log driver named 'jsonn'",
         "✗ node3: service: restart failed (section 5.1)",
     ]
-    assert "    reading" in briefed(entries, verbose=True)
+    assert "               reading" in briefed(entries, verbose=True)
 
 
 def test_what_follows_from_a_dead_host_is_one_entry_and_other_failures_stay():
@@ -118,9 +120,10 @@ def test_what_follows_from_a_dead_host_is_one_entry_and_other_failures_stay():
     assert [line for line in lines if line.startswith("✗")] == [
         "✗ node30: stopped (section 5.1)",
         "✗ node3: the host does not answer over SSH (section 5.1)",
+        "✗ The run has failed for these 2 reasons",
     ]
-    assert "  explains the failed check: every log shows the election, the app answers, every member serves" in lines
-    assert sum(line.startswith("✗") for line in briefed(entries, verbose=True)) == 6
+    assert "  Also failed: every log shows the election, the app answers, every member serves" in lines
+    assert sum(line.startswith("✗") for line in briefed(entries, verbose=True)) == 7
 
 
 def test_a_dead_host_hides_neither_a_change_that_was_cut_off_nor_the_trouble_of_another_host():
@@ -137,11 +140,11 @@ def test_a_dead_host_hides_neither_a_change_that_was_cut_off_nor_the_trouble_of_
         check("MySQL can move from node3 to node2", "the disk is full"),
     )
     lines = briefed(entries)
-    assert "  explains the failed check: every member serves, MySQL can start on node3" in lines
+    assert "  Also failed: every member serves, MySQL can start on node3" in lines
     assert "✗ the disk is full (section 5.1)" in lines
     assert "✗ node2, node3: not registered (section 5.1)" in lines
     assert "  node1 is standalone; node3: no answer" in lines
-    assert "  node3: service: the change may have been made" in lines
+    assert "  Now:         node3: service: the change may have been made." in lines
 
 
 def test_a_dead_host_does_not_hide_a_problem_that_names_no_host():
@@ -179,8 +182,8 @@ def test_only_a_hint_for_a_dead_host_stays_beside_its_finding():
         check("a master leads", "wait for the election") | {"evidence": "the log of node3 names no leader"},
     )
     lines = briefed(entries)
-    assert f"  hint: {way_on}" in lines
-    assert "  hint: wait for the election" not in lines
+    assert f"               B{way_on[1:]}." in lines
+    assert "for the election" not in "".join(lines)
 
 
 def briefed_beside_dead_host(*outcomes):
@@ -207,7 +210,7 @@ def briefed_beside_dead_host(*outcomes):
 )
 def test_a_dead_host_explains_only_what_blames_it_alone(text, blamed, is_explained):
     lines = briefed_beside_dead_host(CheckOutcome(False, text).blaming(*blamed))
-    assert ("  explains the failed check: claim 0" in lines) == is_explained
+    assert ("  Also failed: claim 0" in lines) == is_explained
     assert (f"✗ {text} (section 5.1)" in lines) != is_explained
 
 
@@ -221,7 +224,12 @@ def test_an_error_passes_its_blame_and_its_hint_for_a_dead_host_on():
     error.keeps_hint = True
     other = CheckOutcome(False, "no leader", hint="wait; if it is lost for good, too").blaming("node3")
     lines = briefed_beside_dead_host(CheckOutcome.of_error(error), other)
-    assert lines[2:-2] == ["  explains the failed check: claim 0, claim 1", "  hint: look", "  hint: remove its role"]
+    assert [line[15:] for line in lines[2:-3]] == [
+        "claim 0, claim 1",
+        "This run has changed nothing.",
+        "Look.",
+        "Remove its role.",
+    ]
 
 
 def test_a_step_of_a_service_is_explained_by_the_host_that_it_blames():
@@ -234,6 +242,7 @@ def test_a_step_of_a_service_is_explained_by_the_host_that_it_blames():
     assert [line for line in briefed(entries, format=FORMAT) if line.startswith("✗")] == [
         "✗ marathon: service: n3.example and the others are silent (section 5.1)",
         "✗ node3: the host does not answer over SSH (section 5.1)",
+        "✗ The run has failed for these 2 reasons",
     ]
 
 
@@ -265,21 +274,23 @@ def test_host_on_which_a_change_began_is_not_called_unchanged():
     skipped = [step(host["name"], "", "skipped") for host in HOSTS]
     lines = briefed(section(StepFailed("lost"), began, *skipped))
     assert lines[1:3] == [
-        "  node2, node3, node4 and 296 more: not changed by this section",
-        "section 5.1: started, result unknown: node1: file",
+        "  Now:         node2, node3, node4 and 296 more: not changed by this section.",
+        " " * 15 + "These changes were sent without an answer, so they may be in effect or under way: file (node1).",
     ]
 
 
 def test_interruption_is_stated_once_with_its_section():
     assert briefed([*section(None), {"event": "stopped", "reason": "interrupted by SIGINT"}])[:-1] == [
         "✗ interrupted by SIGINT (section 5.1)",
-        "To continue: runbook apply --resume outputs/r",
+        "  Now:         This run has changed nothing.",
+        "  Next:        Continue the run:",
+        "               runbook apply --resume outputs/r",
     ]
 
 
 def test_hint_has_the_command_for_this_record():
     entries = section(StepFailed("lost", "run `runbook apply --resume RECORD`"))
-    assert briefed(entries, operation="drain")[1] == "  hint: run `runbook operate drain --resume outputs/r`"
+    assert briefed(entries, operation="drain")[2] == "  Next:        Run `runbook operate drain --resume outputs/r`."
 
 
 def test_parameter_replaces_the_advice_to_edit_the_host():
@@ -288,10 +299,12 @@ def test_parameter_replaces_the_advice_to_edit_the_host():
     written = step("node1", "edit", "changed", diff='+"log-driver": "jsonn"')
     entries = section(error, written, step("node1", f"restart: {LOG}", output=LOG))
     assert briefed(entries)[2:-1] == [
-        "  the error mentions docker.settings.log-driver (mine.yml:10)",
-        "✗ node1: bad driver",
-        "  seen",
-        "Then: runbook plan mine.yml --chapters 5",
+        "  Also found:  node1: bad driver",
+        "  Evidence:    seen",
+        "  Parameter:   docker.settings.log-driver in mine.yml:10",
+        "  Now:         These changes of this run stay in effect: service (node1).",
+        "  Next:        Correct the parameter, then plan again:",
+        "               runbook plan mine.yml --chapters 5",
     ]
     assert "✗ node2: disk full" in briefed(entries, verbose=True)
 
@@ -304,19 +317,22 @@ def test_a_failed_apply_is_not_offered_as_the_next_command(chapter, is_offered, 
         command = ApplyCommand(chapter, "node1", "mine.yml")
     findings = Findings("x", (Finding("node1", "a cause", "seen", "repair it", command=command),))
     error = DeploymentFailed("refused", "decide first", result=findings)
-    assert (f"  next: {command}" in briefed(section(error, step("node1", "refused")), format=format)) == is_offered
+    assert (
+        f"               {command}" in briefed(section(error, step("node1", "refused")), format=format)
+    ) == is_offered
 
 
 def test_failed_deployment_has_its_findings_once():
     findings = Findings("/web", (Finding("/web", "no slave has room", "it needs 99 cpus", "ask for less"),))
     error = DeploymentFailed(f"not ended\n{findings}", "roll it back", result=findings)
-    assert briefed(section(error, step("marathon", f"create: {error}", step="app /web", diff="+cpus: 99")))[:-2] == [
-        "✗ marathon: app /web: create: not ended (section 5.1)",
-        "  the error mentions apps.web.cpus (mine.yml:15)",
-        "  hint: roll it back",
-        "✗ /web: no slave has room",
-        "  it needs 99 cpus",
-        "  hint: ask for less",
+    assert briefed(section(error, step("marathon", f"create: {error}", step="app /web", diff="+cpus: 99")))[:-3] == [
+        "✗ app /web: create: not ended (section 5.1)",
+        "  Cause:       /web: no slave has room",
+        "  Evidence:    it needs 99 cpus",
+        "  Parameter:   apps.web.cpus in mine.yml:15",
+        "  Now:         This run has changed nothing.",
+        "  Next:        Ask for less.",
+        "               Roll it back.",
     ]
 
 
@@ -381,13 +397,13 @@ def test_evidence_is_neither_a_warning_nor_the_report_of_the_exit():
 
 def test_hint_of_the_error_does_not_displace_that_of_a_step():
     steps = [step(host, "lost\n  hint: start sshd") for host in ("node1", "node2")]
-    assert briefed(section(of_steps("restore the rest"), *steps))[1:3] == [
-        "  hint: start sshd",
-        "  hint: restore the rest",
+    assert briefed(section(of_steps("restore the rest"), *steps))[2:4] == [
+        "  Next:        Start sshd.",
+        "               Restore the rest.",
     ]
 
 
-@pytest.mark.parametrize(("subject", "entries"), [("node2", 2), ("node3", 3)])
+@pytest.mark.parametrize(("subject", "entries"), [("node2", 1), ("node3", 3)])
 def test_a_verify_names_under_one_cause_what_failed_in_later_chapters_that_have_no_other(subject, entries):
     def chapter(number, claim, killed):
         row = {"subject": killed, "cause": "it was killed", "evidence": killed, "hint": "", "severity": "problem"}
@@ -406,4 +422,4 @@ def test_a_verify_names_under_one_cause_what_failed_in_later_chapters_that_have_
     history = History.of({"time": "2027-01-01T00:00:00Z", **event} for event in events)
     lines = plain(failures.lines(ShownRecord(Path("outputs/r"), history)), 1000)
     assert sum(line.startswith("✗") for line in lines) == entries
-    assert ("  also failed, with no other cause found: a master leads" in lines) is (subject == "node2")
+    assert ("  Also failed: a master leads" in lines) is (subject == "node2")

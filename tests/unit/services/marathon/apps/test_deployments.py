@@ -204,11 +204,11 @@ def test_a_deployment_that_does_not_end_fails_its_step(
 ) -> None:
     site, fake = marathon
     fake.runs = False
-    with pytest.raises(ApplyFailed, match="/hello: the deployment did not end within 0 s") as failed:
+    with pytest.raises(ApplyFailed, match="the deployment of /hello did not end within 0 s") as failed:
         DeployedApp(site, HELLO, deadline=0).run(Mode.APPLY)
     status, summary, _ = row(failed.value.result)
     assert status is Status.FAILED
-    assert summary.startswith("create: /hello: the deployment did not end")
+    assert summary.startswith("the deployment of /hello did not end")
     assert texts(recorded, "step", "status") == ["failed"]
 
 
@@ -457,8 +457,8 @@ def test_a_failed_deployment_is_explained_by_marathon_and_mesos() -> None:
     with pytest.raises(DeploymentFailed) as failed:
         followed(moment, deadline=0, slaves=lambda: full)
     message = str(failed.value)
-    assert "/hello: the deployment did not end within 0 s: step 2/2 ScaleApplication: 0 of 2 running" in message
-    assert "node1: an instance does not fit: cpus: 0.5 needed, 0.2 of 2 free" in message
+    assert "the deployment of /hello did not end within 0 s: step 2/2 ScaleApplication: 0 of 2 running" in message
+    assert "node1: an instance does not fit: cpus: 0.5 needed, 0.2 of 2 free" in repr(failed.value.result)
     assert isinstance(failed.value.result, Findings)
     assert failed.value.hint
 
@@ -469,8 +469,9 @@ def test_findings_of_marathon_are_shown_although_mesos_does_not_answer() -> None
 
     failure = {"timestamp": LATER, "state": "TASK_FAILED", "message": "Command exited with status 3"}
     app = in_11(PAIR, lastTaskFailure={**failure, "host": "node2", "taskId": "hello.9"})
-    with pytest.raises(DeploymentFailed, match=r"(?s)Command exited with status 3.*no master leads"):
+    with pytest.raises(DeploymentFailed, match="did not end") as failed:
         followed({"deployments": [deployment()], "app": app, "queue": waiting(2)}, deadline=0, slaves=fail)
+    assert [finding.cause for finding in failed.value.result] == ["tasks fail", "Mesos does not answer"]
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,7 @@
 """Why Marathon or an app does not run: log lines, failures, waiting tasks, slaves without room, and locks."""
 
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -13,6 +14,7 @@ from runbook.services.marathon.apps.diagnose import explain, explain_lock
 from runbook.services.marathon.client import Marathon
 from runbook.services.marathon.model import MarathonTask
 from runbook.services.marathon.normal_form import host_ports
+from runbook.site import Site
 from runbook.views.findings import Finding
 from tests.support.logged_ids import logged_ids
 from tests.support.samples.capacity import capacity_of
@@ -116,7 +118,7 @@ def test_an_app_that_runs_has_no_findings() -> None:
 @pytest.mark.parametrize(
     ("message", "cause", "hint"),
     [
-        ("Command exited with status 3", "tasks fail", "stdout and stderr"),
+        ("Command exited with status 3", "tasks fail", "correct the command"),
         ("Command terminated with signal Killed", "tasks are killed", "oom-killer"),
         ("Container exited with status 137", "tasks are killed", "oom-killer"),
         (
@@ -302,24 +304,27 @@ class Locking(Marathon):
     def find(self, name: str) -> Json | None:
         return in_11({"id": name, "cmd": "x", "instances": 2})
 
+    def versions(self, name: str) -> list[str]:
+        return []
+
 
 def no_slaves() -> Any:
     raise NoLeader("no master leads")
 
 
+SITE = Site.parse("name: site\nhosts: [{name: node1, address: 192.0.2.1, roles: [docker]}]", Path("site.yml"))
 LOCKED = AppLocked("App is locked (locked by d1)", "wait", deployments=("d1",))
 
 
-def test_a_lock_is_explained_by_its_deployment(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("runbook.services.marathon.apps.rollback.rollback_transitions", lambda *_: [])
-    explained = explain_lock(Locking(), LOCKED, no_slaves)
-    assert f"d1 since {VERSION}, step 1/2: ScaleApplication of /hello, StartPod of /pod" in explained.message
-    assert "or roll the deployment back in `runbook board`" in explained.message
+def test_a_lock_is_explained_by_its_deployment() -> None:
+    explained = explain_lock(SITE, Locking(), LOCKED, no_slaves)
+    assert f"since {VERSION}, step 1/2: ScaleApplication of /hello, StartPod of /pod" in explained.message
+    assert explained.hint == "wait until it ends, or undo it: runbook board SITE"
     assert "tasks wait to be launched" in explained.message
     assert "no master leads" in explained.message
-    assert "d2" not in explained.message
+    assert explained.message.count("a deployment is running") == 1
     assert explained.deployments == ("d1",)
 
 
 def test_a_lock_without_an_explanation_stays_the_same_error() -> None:
-    assert explain_lock(Locking(NoLeader("gone")), LOCKED, no_slaves) is LOCKED
+    assert explain_lock(SITE, Locking(NoLeader("gone")), LOCKED, no_slaves) is LOCKED

@@ -262,7 +262,9 @@ def test_a_failed_change_offers_the_previous_version(cluster: Cluster) -> None:
     cluster.fake.versions["/web"] = {earlier: {"id": "/web", "version": earlier}, VERSION: {"id": "/web"}}
     cluster.fake.deployments = [{"id": "d1", "currentActions": [], "currentStep": 1, "totalSteps": 1}]
     cluster.fake.deployments[0] |= {"affectedApps": ["/web"], "version": VERSION}
-    with pytest.raises(ApplyFailed, match=rf"previous version, {earlier}.*DELETE http://\S+/v2/deployments/d1"):
+    with pytest.raises(
+        ApplyFailed, match=rf"previous version: runbook operate app SITE .*action=revert -p version={earlier}"
+    ):
         cluster.open("apply", {"web": app(cmd="broken")}, yes=True).deploy_own_apps()
     assert cluster.changes == ["PUT /v2/apps/web?force=false"]
 

@@ -18,7 +18,7 @@ from runbook.services.marathon.apps.data import MOVE_DATA, RESTART_STATEFUL
 from runbook.services.marathon.apps.deployments import DeployedApp, ScaledApp
 from runbook.services.marathon.apps.images import guard_replacement
 from runbook.services.marathon.apps.own_apps import dependency_runs
-from runbook.services.marathon.apps.rollback import rollback_hint
+from runbook.services.marathon.apps.rollback import rollback_command
 from runbook.services.marathon.client import Marathon
 from runbook.site import Site
 from runbook.steps import images
@@ -167,7 +167,7 @@ def test_a_rollback_to_data_is_offered_only_behind_its_gate(cluster: Cluster) ->
     fake.deployments = [{"id": "d", "version": LATER, "affectedApps": ["/new"]}]
     assert planned(RollBack(site, "d")).gate == MOVE_DATA
     with Marathon.of(site) as marathon:
-        assert rollback_hint(marathon, fake.deployments[0]) == "roll the deployment back in `runbook board`"
+        assert rollback_command(site, marathon, fake.deployments[0]).startswith("runbook ")
 
 
 def test_the_directory_of_mysql_is_refused_also_without_its_app(cluster: Cluster) -> None:

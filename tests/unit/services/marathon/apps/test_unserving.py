@@ -4,7 +4,6 @@ import pytest
 
 from runbook.pages.board.actions import RollBack
 from runbook.services.marathon.apps.deployments import DeployedApp
-from runbook.services.marathon.apps.rollback import rollback_command
 from runbook.services.marathon.apps.unserving import list_unserving
 from runbook.services.marathon.client import Marathon
 from tests.support.doubles.http_server import Loopback
@@ -59,10 +58,9 @@ def test_only_serving_tasks_meet_the_correction(instances, capacity, serving, fa
     assert (fake.apps["/web"]["cmd"], fake.apps["/web"]["instances"]) == ("corrected", instances)
 
 
-def test_a_rollback_on_the_board_spares_them_too_and_no_curl_is_offered():
+def test_a_rollback_on_the_board_spares_them_too():
     fake = Stuck(APP | {"instances": 2}, 2, 2)
     with Loopback(fake.reply) as server, Marathon.of(site := site_of(server.port)) as marathon:
-        assert not rollback_command(marathon, DEPLOYMENT)
         step = RollBack(site, "d0")
         step.apply(marathon, step.plan(step.read(marathon)))
     assert (fake.met, fake.sent[-1]) == ([VERSION] * 2, {"version": VERSION})

@@ -521,14 +521,14 @@ def test_a_missing_slave_explains_the_app_that_is_tied_to_it() -> None:
     assert roots(model(three("node3"), [app], queue()), *APP_RULES) == [("node3", "slave.missing")]
 
 
-@pytest.mark.parametrize("command", ["curl -X DELETE http://node1:8080/v2/deployments/d1", ""])
-def test_a_rollback_is_offered_only_if_it_is_safe_and_with_its_harm(command: str) -> None:
+@pytest.mark.parametrize("command", ["runbook operate app SITE -p app=/hello -p action=revert", "runbook board SITE"])
+def test_a_stuck_deployment_is_undone_behind_a_gate(command: str) -> None:
     app = in_11(HELLO | {"mem": 4000}, deployments=[{"id": "d1"}])
     (finding,) = model(three(), [app], queue() | {app_rules.rollback_commands: {"d1": command}}).found(
         app_rules.placement
     )
-    assert finding.command == (command or "runbook board SITE")
-    assert ("a new one is removed" in finding.hint) is bool(command)
+    assert finding.command == command
+    assert ("return to the previous version" in finding.hint) is ("revert" in command)
 
 
 @pytest.mark.parametrize(
@@ -612,7 +612,9 @@ def test_the_quoted_output_of_a_task_lacks_the_secrets_of_its_environment(monkey
     host.given[LogEnd] = lambda fact: LogLines(("neither tiger nor heron works in live",))
     app = {**failing("Command exited with status 1"), "env": {"API_KEY": "tiger", "MODE": "live"}}
     app["lastTaskFailure"] = {**app["lastTaskFailure"], "version": "2016-01-01T00:00:00.000Z"}
-    monkeypatch.setattr(app_rules, "definition_at", lambda *_: {"env": {"API_KEY": "heron"}})
+    monkeypatch.setattr(
+        "runbook.services.marathon.apps.failure_logs.definition_at", lambda *_: {"env": {"API_KEY": "heron"}}
+    )
     (finding,) = model(three(), [app], queue(30), node2=host).found(app_rules.failing)
     assert "stderr: neither *** nor *** works in live" in finding.evidence
 
