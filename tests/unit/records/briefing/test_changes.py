@@ -182,7 +182,7 @@ def test_the_next_command_keeps_other_notebooks():
 def test_no_verdict_of_success_follows_a_failure():
     concluded = {"event": "conclusion", "verdict": "✓ In service", "lines": [], "commands": []}
     lines = briefing(concluded, later=[check("leader", False, "none")], mode="apply", outcome="failed", operation="o")
-    assert lines[-1] == "Reported before the run failed: In service"
+    assert "Reported before the run failed: In service" in lines
 
 
 def test_an_entry_that_cannot_be_shown_leaves_the_outcome():

@@ -58,9 +58,9 @@ def test_only_warnings_lose_their_details():
     warnings = result(*(finding("warning", f"risk {number}") for number in range(30)))
     others = result(finding("unknown", "silence"), finding("problem", "outage"))
     lines = shown(findings, warnings, others)
-    assert [line for line in lines if "hint:" in line] == ["  hint: repair outage", "  hint: repair silence"]
+    assert [line[15:] for line in lines if "Next:" in line] == ["Repair outage.", "Repair silence."]
     assert sum(line.startswith("⚠") for line in lines) == 30
-    assert "  hint: repair risk 29" in shown(findings, warnings, others, verbose=True)
+    assert "  Next:        Repair risk 29." in shown(findings, warnings, others, verbose=True)
 
 
 @pytest.mark.parametrize(
