@@ -175,7 +175,7 @@ notebooks: environment ## JupyterLab on the notebooks of this checkout themselve
 	$(BIN)/jupyter lab --notebook-dir=.
 
 # The values of the mark `long(part=…)`.
-PARTS := access backups changes chapters entries export guides layouts members readings rebuild routine servers sweep troubles variants
+PARTS := access backups changes chapters entries export failures guides layouts members readings rebuild routine servers sweep troubles variants
 .PHONY: test-long
 test-long: known-part new-nodes environment $(VENV)/.third-party ## one PART of the long tests; recreates the lab's nodes
 	$(call need,$(ALL_PROGRAMS))

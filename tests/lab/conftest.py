@@ -44,7 +44,7 @@ ORDER = (
     "test_backup_nodes",
     *("test_backup_parts_nodes", "test_backup_faults_nodes"),
     *("test_restore_into_nodes", "test_binary_log"),
-    *("test_damage", "test_troubles", "test_endings"),
+    *("test_damage", "test_troubles", "test_endings", "test_failures"),
     *("test_six_commands", "test_nightly"),
     "test_prometheus",
     "test_off_site",
