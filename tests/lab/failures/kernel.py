@@ -34,15 +34,17 @@ class Kernel:
         self._manager.shutdown_kernel()
 
     def run_all(self, values: Mapping[str, object], approves: bool, stops: Callable[[], object]) -> Screen:
-        """Run up to the first error, and return that cell, else the last. Press stop whenever `stops` holds."""
+        """Run up to the first error. Return the cells with a failure, and the last. Press stop if `stops` holds."""
+        texts = []
         for cell in self._cells:
             code = cell.source
             if "parameters" in cell.metadata.get("tags", []):
                 code += "".join(f"\n{name} = {value!r}" for name, value in values.items())
             screen = self._run(code, cell.id, approves, stops)
+            texts.append(screen.text)
             if screen.status:
                 break
-        return screen
+        return Screen(screen.status, "\n".join([*(text for text in texts[:-1] if "✗" in text), texts[-1]]))
 
     def _run(self, code: str, cell: str, approves: bool, stops: Callable[[], object]) -> Screen:
         client, deadline = self._client, time.monotonic() + PATIENCE
