@@ -92,6 +92,9 @@ class Desk(ExitStack):
         self.log.append(f"$ {what}\n{screen.text}[{screen.status}]\n")
         return screen
 
+    def run_last_cell(self, notebook: str) -> Screen:
+        return self._kernels[notebook].run_last_cell()
+
     def run_on(self, host: str, command: str) -> Screen:
         output = self.lab.exec(self.lab.node(host), command)
         self.log.append(f"{host}# {command}\n{output.stdout}{output.stderr}[{output.status}]\n")

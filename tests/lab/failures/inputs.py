@@ -33,7 +33,7 @@ SCENES = [
         cause="The file parameters/mysql.password, to which mysql.password refers, does not exist.",
         state=UNCHANGED,
         provoke=enter("rm parameters/mysql.password"),
-        run=f"runbook plan {SITE} --chapters 6",
+        run=f"runbook plan {SITE} --from 6.1 --to 6.1",
         correct=Desk.copy_secrets,
     ),
     Scene(

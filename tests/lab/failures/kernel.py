@@ -16,6 +16,9 @@ from tests.lab.troubles.terminal import Screen
 from tests.support.lab.asking import PATIENCE
 
 _BLOCKS = ("p", "div", "pre", "tr", "li", "br", "dt", "summary", "details", "table", "h1", "h2", "h3", "h4")
+_END = "\0"
+"""Marks the end of a cell in a grid, whose rows have a label and a text."""
+_ROW = re.compile(rf"(?m)^(.*:){_END}\n([^{_END}]+?)\n?{_END}\n")
 
 
 class Kernel:
@@ -45,6 +48,9 @@ class Kernel:
             if screen.status:
                 break
         return Screen(screen.status, "\n".join([*(text for text in texts[:-1] if "✗" in text), texts[-1]]))
+
+    def run_last_cell(self) -> Screen:
+        return self._run(self._cells[-1].source, self._cells[-1].id, True, bool)
 
     def _run(self, code: str, cell: str, approves: bool, stops: Callable[[], object]) -> Screen:
         client, deadline = self._client, time.monotonic() + PATIENCE
@@ -81,9 +87,15 @@ def _to_text(content: dict) -> str:
     if "text/html" in data:
         page = _Page()
         page.feed(data["text/html"])
-        return "\n".join(line.rstrip() for line in page.text.splitlines() if line.strip())
+        lines = "\n".join(line.rstrip() for line in page.text.splitlines() if line.strip())
+        return _ROW.sub(_align_row, lines + "\n").replace(_END, "").rstrip()
     text = content.get("text") or "\n".join(content.get("traceback", ())) or data.get("text/plain", "")
     return re.sub(r"\x1b\[[0-9;]*m", "", text).rstrip()
+
+
+def _align_row(row: re.Match) -> str:
+    first, *further = row[2].splitlines()
+    return "".join([f"  {row[1]:<12} {first}\n", *(f"{'':15}{line}\n" for line in further)])
 
 
 class _Page(HTMLParser):
@@ -103,6 +115,8 @@ class _Page(HTMLParser):
     def handle_endtag(self, tag: str) -> None:
         if self._open and self._open[-1][0] == tag:
             _, attributes = self._open.pop()
+            if self._open and "display:grid" in self._open[-1][1].get("style", ""):
+                self._write(_END)
             self._write(f" <{attributes.get('href')}>" if tag == "a" else "\n" if tag in _BLOCKS else "")
 
     def handle_data(self, data: str) -> None:

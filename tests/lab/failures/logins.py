@@ -48,8 +48,8 @@ SCENES = [
     ),
     Scene(
         name="fleet-wrong-user",
-        cause="The site lab logs in to node1 as deploy, a user that does not exist there.",
-        state="node1 of the site lab was not checked, and nothing was changed.",
+        cause="The site lab logs in to node1 as deploy, who is not root, and sudo is not used.",
+        state="node1 of the site lab is not ready for a rollout; nothing was changed.",
         provoke=lambda desk: desk.declare_host("node1", ssh={"user": "deploy"}),
         run=f"runbook fleet check {SITE}",
         correct=declare(),

@@ -1,5 +1,6 @@
 """One scene, from its provocation to its undo."""
 
+import os
 import shutil
 import time
 import traceback
@@ -12,7 +13,7 @@ from rehearsal import Lab
 from rehearsal.waiting import until
 from runbook.site import Site
 from tests.lab.failures.desk import Desk
-from tests.lab.failures.reading import find_commands, find_settings
+from tests.lab.failures.reading import Command, RunAll, RunLastCell, Step, find_steps
 from tests.lab.failures.scene import Notebook, Scene
 from tests.lab.troubles.terminal import Screen
 from tests.support.lab.asking import wait_for
@@ -94,24 +95,42 @@ def _follow(scene: Scene, desk: Desk, run: str | Notebook, screen: Screen, follo
 
     def repeat() -> bool:
         again = desk.fill_in(scene.again) if scene.again else run
-        if isinstance(again, Notebook):
-            again = replace(again, values={**again.values, **settings})
         status = desk.run(again).status
         followed.append(f"repeated: {again} [{status}]")
         return status in scene.good
 
-    settings, commands = find_settings(screen.text), find_commands(screen.text)
     scene.correct(desk)
-    if not commands:
+    if not (steps := find_steps(screen.text)):
         return repeat() and (not scene.is_gone or _comes_true(scene, desk))
     for _ in range(HOPS):
-        for host, command in commands:
-            screen = desk.run_on(host, command) if host else desk.run(command)
-            followed.append(f"printed{host and f' for {host}'}: {command} [{screen.status}]")
-        is_repair = screen.status == 0 and "To apply this plan" not in screen.text
-        if is_repair or not (commands := find_commands(screen.text)):
+        for step in steps:
+            what, screen = _take(step, desk, run)
+            followed.append(f"printed: {what} [{screen.status}]")
+        is_done = screen.status == 0 and "To apply this plan" not in screen.text
+        if is_done or (further := find_steps(screen.text)) in ([], steps):
             break
-    return screen.status in (0, 3) and (_comes_true(scene, desk) if scene.is_gone else repeat())
+        steps = further
+    if scene.is_gone:
+        return _comes_true(scene, desk)
+    return screen.status in (0, 3) and ((what == str(run) and screen.status in scene.good) or repeat())
+
+
+def _take(step: Step, desk: Desk, run: str | Notebook) -> tuple[str, Screen]:
+    """Take a printed step after the failure of `run`. Return what was done, and what that has shown."""
+    match step, run:
+        case Command(line, ""), _:
+            return line, desk.run(line)
+        case Command(line, host), _:
+            return f"on {host}: {line}", desk.run_on(host, line)
+        case RunLastCell(), Notebook(name):
+            return "the last cell", desk.run_last_cell(name)
+        case RunAll("", values), Notebook():
+            run = replace(run, values={**run.values, **values})
+        case RunAll(link, values), Notebook(name):
+            run = Notebook(os.path.normpath(Path(name).parent / link).removesuffix(".ipynb"), values)
+        case _:
+            raise AssertionError(f"{step} cannot be done on a terminal")
+    return str(run), desk.run(run)
 
 
 def _comes_true(scene: Scene, desk: Desk) -> bool:

@@ -1,36 +1,62 @@
 """The next action in what a failure has printed."""
 
-import ast
+import json
 import re
+from dataclasses import dataclass
 
 _NEXT = re.compile(r"(?m)^( *)Next: +(.*(?:\n\1 +\S.*)*)")
 _FINDING = re.compile(r"(?m)^ +next(?: \(on (\S+)\))?: (.*)")
-_PLAN = re.compile(r"(?m)^To apply this plan: (runbook .*)")
-_LOCAL = re.compile(r"(runbook|papermill|ssh-keygen|ssh-keyscan|mkdir|chmod) .*[^.:,]")
+_LAST_WORDS = re.compile(r"(?m)(?:^To apply this plan|^Then|\brun): (runbook (?!.*\bSITE\b).*)")
+_LOCAL = re.compile(r"(?:!\S*/)?((?:runbook|papermill|ssh-keygen) .*[^.:,])")
+_SETTING = re.compile(r'(\w+) = ("[^"]*")')
 
 
-def find_commands(text: str) -> list[tuple[str, str]]:
-    """Return the commands of the first next action, each after its host; that is empty for the workstation.
+@dataclass(frozen=True)
+class Command:
+    """A line for `host`, or for the workstation."""
 
-    Without a next action, that of the first finding counts, and then the command that applies a plan.
+    line: str
+    host: str = ""
+
+
+@dataclass(frozen=True)
+class RunAll:
+    """Set `values` in the linked notebook, or else in the present one, and run all its cells."""
+
+    link: str
+    values: dict[str, str]
+
+
+@dataclass(frozen=True)
+class RunLastCell:
+    """Finish the present notebook."""
+
+
+type Step = Command | RunAll | RunLastCell
+
+
+def find_steps(text: str) -> list[Step]:
+    """Return the steps under each `Next`, without repetitions.
+
+    If there is no `Next`, the command of the first finding counts, and else one that ends a line of advice.
     """
-    if not (block := _NEXT.search(text)):
-        return _FINDING.findall(text)[:1] or [("", command) for command in _PLAN.findall(text)]
-    commands, sentence = [], ""
-    for line in map(str.strip, block[2].splitlines()):
-        if host := re.search(r"as root on (\S+):$", sentence):
-            commands.append((host[1], line))
-        elif _LOCAL.fullmatch(line):
-            commands.append(("", line))
-        else:
-            sentence = f"{sentence} {line}"
-            continue
-        sentence = ""
-    return commands
-
-
-def find_settings(text: str) -> dict[str, object]:
-    """Return the values that the first next action tells a person to set in a notebook."""
-    block = _NEXT.search(text)
-    pairs = re.findall(r'(\w+) = ("[^"]*"|True|False|\d+)', " ".join(block[2].split()) if block else "")
-    return {name: ast.literal_eval(value) for name, value in pairs}
+    steps: list[Step] = []
+    for _, block in (blocks := _NEXT.findall(text)):
+        host = sentence = ""
+        for line in map(str.strip, block.splitlines()):
+            if local := _LOCAL.fullmatch(line):
+                steps.append(Command(local[1]))
+            elif host and not line[0].isupper():
+                steps.append(Command(line, host))
+            else:
+                sentence = f"{sentence} {line}"
+                host = "".join(re.findall(r"as root on (\S+):$", sentence))
+                if "run all cells" in line.lower():
+                    steps += [RunLastCell()] * ("run the last cell" in line.lower())
+                    link = "".join(re.findall(r"(?i)open the notebook \S+ <(\S+)>", line)[:1])
+                    steps.append(RunAll(link, {name: json.loads(value) for name, value in _SETTING.findall(line)}))
+    if not blocks:
+        steps += [Command(line, host) for host, line in _FINDING.findall(text)[:1]] or map(
+            Command, _LAST_WORDS.findall(text)[-1:]
+        )
+    return [step for place, step in enumerate(steps) if step not in steps[:place]]
