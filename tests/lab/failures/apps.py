@@ -78,7 +78,7 @@ SCENES = [
     _of_the_app(
         name="app-image-missing",
         cause="The registry does not have the image ticker:2 of the new app /ticker.",
-        state="/ticker has no running task, and Marathon keeps trying to start one.",
+        state="/ticker was not created, and nothing was changed.",
         provoke=_declare_unknown_tag,
         run=IN_JUPYTER,
         correct=version(container=in_docker("lab/userland:1")),
@@ -86,9 +86,10 @@ SCENES = [
     _of_the_app(
         name="app-has-no-room",
         cause="The new version of /ticker asks for 64000 MB of memory, which no slave has.",
-        state="The former version of /ticker still runs.",
-        provoke=in_turn(start_good, version(mem=64000)),
-        run=DEPLOY,
+        state="The former version of /ticker still runs, and the deployment waits; verify has changed nothing.",
+        provoke=in_turn(start_good, version(mem=64000), put(mem=64000)),
+        run=DEPLOY.replace("apply", "verify"),  # an apply would wait for five minutes
+        again=DEPLOY,
         correct=version(mem=32),
     ),
     _of_the_app(
