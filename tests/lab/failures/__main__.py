@@ -1,6 +1,7 @@
 """Play failures on the lab, which must be rolled out, and print a line for each."""
 
 import argparse
+import signal
 import sys
 import tempfile
 from pathlib import Path
@@ -15,6 +16,9 @@ parser.add_argument("--into", type=Path, required=True, help="the directory for 
 options = parser.parse_args()
 if unknown := set(options.names) - SCENES.keys():
     parser.error(f"no such scene: {', '.join(sorted(unknown))}")
+
+# A background job ignores Ctrl-C, and the commands of the scenes would inherit that.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 
 is_wrong = False
 with rehearsal.attach() or sys.exit("no lab runs: `make rollout` starts one") as lab:
