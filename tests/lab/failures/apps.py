@@ -3,8 +3,8 @@
 from functools import partial
 
 from tests.lab.failures.desk import Desk
-from tests.lab.failures.scene import SITE, Action, Notebook, Scene, declare, in_turn
-from tests.lab.troubles.apps import in_docker
+from tests.lab.failures.scene import SITE, Action, Notebook, Scene, declare, enter, in_turn
+from tests.lab.troubles.apps import CHECK, SERVER, in_docker
 from tests.soak.cluster import REGISTRY_PORT
 from tests.soak.schedule import HOSTS
 from tests.support.lab.asking import wait_for
@@ -12,11 +12,7 @@ from tests.support.lab.asking import wait_for
 APP = "/ticker"
 GOOD = {"cmd": "while sleep 5; do date; done", "cpus": 0.05, "mem": 16, "instances": 1, "maxLaunchDelaySeconds": 5}
 CRASH = "echo 'FATAL: cannot open /etc/ticker.conf' >&2; exit 3"
-CHECK = {"protocol": "COMMAND", "intervalSeconds": 1, "timeoutSeconds": 1, "gracePeriodSeconds": 60}
-SLOW = {
-    "cmd": "sleep 12; touch ready; exec sleep 3600",
-    "healthChecks": [CHECK | {"command": {"value": "test -e ready"}}],
-}
+SLOW = {"cmd": f"sleep 10; {SERVER}", "healthChecks": [CHECK]}
 DEPLOY = f"runbook operate app {SITE} -p app={APP} --mode apply"
 IN_JUPYTER = Notebook("operations/app", {"app": APP, "mode": "apply"})
 
@@ -89,8 +85,7 @@ SCENES = [
         state="The former version of /ticker still runs, and the deployment waits; verify has changed nothing.",
         provoke=in_turn(start_good, version(mem=64000), put(mem=64000)),
         run=DEPLOY.replace("apply", "verify"),  # an apply would wait for five minutes
-        again=DEPLOY,
-        correct=version(mem=32),
+        correct=in_turn(version(mem=32), enter(DEPLOY)),
     ),
     _of_the_app(
         name="app-locked",
