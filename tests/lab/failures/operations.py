@@ -82,6 +82,7 @@ SCENES = [
         state="No image was removed; the registry is down, so pulls fail.",
         provoke=in_turn(declare(registry__keep={"last": 5}), on("node1", REGISTRY.format("stop"))),
         run=papermill("operations/prune_registry"),
+        correct=enter(f"runbook apply {SITE} --from 7.3 --to 7.3"),
         undo=on("node1", REGISTRY.format("start")),
     ),
     Scene(
