@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 _NEXT = re.compile(r"(?m)^( *)Next: +(.*(?:\n\1 +\S.*)*)")
 _FINDING = re.compile(r"(?m)^ +next(?: \(on (\S+)\))?: (.*)")
-_LAST_WORDS = re.compile(r"(?m)(?:^To apply this plan|^Then|\brun): (runbook (?!.*\bSITE\b).*)")
+_LAST_WORDS = re.compile(r"(?m)(?:^To apply this plan|^To plan the repair|^Then|\brun): (runbook (?!.*\bSITE\b).*)")
 _LOCAL = re.compile(r"(?:!\S*/)?((?:runbook|papermill|ssh-keygen) .*[^.:,])")
 _SETTING = re.compile(r'(\w+) = ("[^"]*")')
 
