@@ -7,6 +7,7 @@ from pathlib import Path
 
 from runbook._util.wording import first
 from runbook.fleet.history import FleetHistory
+from runbook.fleet.order import QUESTIONS
 from runbook.fleet.results import LEFT_OUT, RUNNING
 
 NAMED = 5
@@ -27,6 +28,12 @@ class WayOn:
 def ways_on(history: FleetHistory, directory: Path) -> Iterator[WayOn]:
     """Yield the ways to go on with the run in `directory`, the most cautious first; none while a site runs."""
     if RUNNING in history.counts:
+        return
+    failed = [state.site for state in history.included if state.has_error]
+    if history.order.command in QUESTIONS and failed and not any(state.is_new for state in history.included):
+        # A resumed run would refuse the corrected parameters.
+        files = shlex.join(site.file for site in failed)
+        yield WayOn("to ask these sites again", f"runbook fleet {history.order.command} {files}")
         return
     resume = f"runbook fleet {history.order.command} --resume {shlex.quote(str(directory))}"
     unplanned = history.unplanned

@@ -95,7 +95,10 @@ class PatchHosts(RebootOperation):
         try:
             updates = read_updates(host, replace(self._pending, is_fresh=True))
         except FactUnknown as error:
-            hint = "repair that; or leave out a dead repository with `without_repositories`, or a package with `hold`"
+            hint = (
+                "repair yum on that host. To leave out a repository that is dead, pass -p without_repositories=NAME; "
+                "to leave out a package, pass -p hold=NAME"
+            )
             raise StepFailed(f"{host.name}: {error.message}", hint) from error
         steps = [UpdatedPackages(self._pending, updates)] if updates else []
         reasons = Reboot().list_reasons(host, list_cluster_packages(self.site))

@@ -119,11 +119,11 @@ def _finish_abandoned_record(directory: Path, reason: str | None) -> History:
         if attempts.is_just_started(files.read(directory / journal.NAME)):
             attempts.move_closing_files(directory, len(history.attempts) - 1)
         cause = "the rollout ended without closing its record: its process was killed, the disk was full, or the "
-        cause += f"machine went down; closed by {operator()}"
+        cause += "machine went down\n" + "; ".join(filter(None, [reason, f"closed by {operator()}"]))
         if history.closed:
             cause += f"; {RECORD} was not written, or removed later"
         with record.journal_of(directory) as file:
-            file.append({"event": "stopped", "reason": "; ".join(filter(None, [history.stopped, reason, cause]))})
+            file.append({"event": "stopped", "reason": "; ".join(filter(None, [history.stopped, cause]))})
         return close(directory)
     finally:
         record.release(directory)

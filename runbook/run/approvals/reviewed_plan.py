@@ -21,6 +21,7 @@ from runbook.engine.typed_events import (
 )
 from runbook.errors import COMMAND_LINE, ParameterError, Problem
 from runbook.records import record, verification
+from runbook.records.briefing.shown import ShownRecord
 from runbook.records.history import History
 from runbook.records.section_history import expected_gates
 from runbook.run import loaded
@@ -97,6 +98,13 @@ class ReviewedPlan:
         return cls.of(beside)
 
     @property
+    def _again(self) -> str:
+        """The hint for a plan that is outdated, with the command that has made it."""
+        if not self.history.options:
+            return AGAIN
+        return f"{AGAIN}: {ShownRecord(self.directory, self.history).command(Mode.PLAN)}"
+
+    @property
     def name(self) -> str:
         """The name of the plan's record."""
         return record.name_of(self.directory)
@@ -165,7 +173,9 @@ class ReviewedPlan:
         names = (name for name in {**planned, **hashes} if name not in ignored)
         if changed := [name for name in names if planned.get(name) != hashes.get(name)]:
             message = f"changed since the plan {self.name}"
-            raise ParameterError(Problem(sources.get(name, Path(name)), 0, "", message, AGAIN) for name in changed)
+            raise ParameterError(
+                Problem(sources.get(name, Path(name)), 0, "", message, self._again) for name in changed
+            )
 
     def refuse_other_routes(self, site: Site) -> None:
         """Raise ParameterError if `ssh.config` now leads to other machines than in the plan.
@@ -175,7 +185,7 @@ class ReviewedPlan:
         is_same_operator = self.history.opened["operator"] == operator()
         if loaded.routes_changed(site, self.history, logins=is_same_operator):
             message = f"the routes to the hosts changed since the plan {self.name}"
-            raise ParameterError.of(site.file, "ssh.config", message, AGAIN)
+            raise ParameterError.of(site.file, "ssh.config", message, self._again)
 
     def consequences(self, chapter: str) -> frozenset[str]:
         """Return the hashes of the consequences that the plan approves in the chapter with this number."""

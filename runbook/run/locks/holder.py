@@ -75,6 +75,6 @@ def lock_held(site: str, holder: Holder | None, place: str) -> LockHeld:
         )
     return LockHeld(
         f"another rollout of site {site} is running: {holder or 'its lock does not name the holder'} ({place})",
-        "wait until it ends, or end it: SIGTERM closes the record of a rollout; a notebook in JupyterLab releases the "
-        "lock with its last cell or when its kernel is shut down",
+        "wait until it ends, then repeat this command. To stop it safely, send its process SIGTERM; if it is a "
+        "notebook in JupyterLab, run its last cell",
     )

@@ -1,5 +1,6 @@
 """Continue the record of a rollout that failed or died, or roll out again to the hosts that failed there."""
 
+import shlex
 import time
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -74,8 +75,12 @@ class Resumption:
         # A glob or a directory may have more files now.
         compared = {name: None for name in present if name.startswith(APP_FILE) or name in further_paths} | recorded
         changed = tuple(name for name, digest in compared.items() if present.get(name) != digest)
+        verb = f"operate {history.operation}" if history.operation else "apply"
+        accepting = (
+            f"all sections then run again: runbook {verb} --resume {shlex.quote(str(directory))} --accept-changes"
+        )
         if changed and not accept_changes:
-            hint = "restore the file, or add --accept-changes to continue with it; all sections then run again"
+            hint = f"restore the file, or continue with it; {accepting}"
             message = f"changed since {record.name_of(directory)} began"
             raise ParameterError(
                 Problem(paths.get(name, notebooks / name), 0, "", message if name in present else "missing", hint)
@@ -84,7 +89,7 @@ class Resumption:
         if site and not changed and routes_changed(site, history):
             if not accept_changes:
                 message = f"the routes to the hosts changed since {record.name_of(directory)} began"
-                hint = "restore them, or add --accept-changes to continue with them; all sections then run again"
+                hint = f"restore them, or continue with them; {accepting}"
                 raise ParameterError.of(site_file, _ROUTES, message, hint)
             changed = (_ROUTES,)
         return cls(

@@ -195,7 +195,8 @@ def _read_features(host: str, output: Output, name: str, untagged: bool) -> Garb
         raise output.error
     reported = facts(output.stdout)
     if reported.get("running") != "true":
-        raise StepFailed(f"{host}: the container {name} is not running", "run section 7.3: it starts the container")
+        hint = "start it with its chapter: runbook apply SITE --chapters 7"
+        raise StepFailed(f"{host}: the container {name} is not running", hint)
     if "unusable" in reported:
         message = f"{host}: `docker exec {name} registry --version` fails: {mask(reported['unusable'])}"
         raise DryRunFailed(message, "restart the container; its image must have the program `registry` in its PATH")

@@ -86,11 +86,12 @@ SCENES = [
         undo=on("node1", REGISTRY.format("start")),
     ),
     Scene(
-        name="handover-without-backups",
-        cause="The directory that `backups` names does not exist.",
-        state="No handover was written, and nothing was changed.",
-        run=papermill("operations/handover", "-p mode verify -p backups backups"),
-        correct=inputs.back_up,
+        name="collect-reaches-no-host",
+        cause="The parameters name SSH port 2222, on which no host listens.",
+        state="Nothing was changed. The bundle has nothing from the hosts.",
+        provoke=declare(ssh__port=2222),
+        run=papermill("operations/collect", "-p mode verify -p hours 0.1"),
+        correct=declare(),
     ),
     Scene(
         name="backup-mysql-down",

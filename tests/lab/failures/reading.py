@@ -5,8 +5,7 @@ import re
 from dataclasses import dataclass
 
 _NEXT = re.compile(r"(?m)^( *)Next: +(.*(?:\n\1 +\S.*)*)")
-_FINDING = re.compile(r"(?m)^ +next(?: \(on (\S+)\))?: (.*)")
-_LAST_WORDS = re.compile(r"(?m)(?:^To apply this plan|^To plan the repair|^Then|\brun): (runbook (?!.*\bSITE\b).*)")
+_LAST_WORDS = re.compile(r"(?m)(?:^To apply this plan|^To plan the repair|\brun): (runbook (?!.*\bSITE\b).*)")
 _LOCAL = re.compile(r"(?:!\S*/)?((?:runbook|papermill|ssh-keygen) .*[^.:,])")
 _SETTING = re.compile(r'(\w+) = ("[^"]*")')
 
@@ -38,10 +37,10 @@ type Step = Command | RunAll | RunLastCell
 def find_steps(text: str) -> list[Step]:
     """Return the steps under each `Next`, without repetitions.
 
-    If there is no `Next`, the command of the first finding counts, and else one that ends a line of advice.
+    If they have none, a command that ends a line of advice counts.
     """
     steps: list[Step] = []
-    for _, block in (blocks := _NEXT.findall(text)):
+    for _, block in _NEXT.findall(text):
         host = sentence = ""
         for line in map(str.strip, block.splitlines()):
             if local := _LOCAL.fullmatch(line):
@@ -55,8 +54,6 @@ def find_steps(text: str) -> list[Step]:
                     steps += [RunLastCell()] * ("run the last cell" in line.lower())
                     link = "".join(re.findall(r"(?i)open the notebook \S+ <(\S+)>", line)[:1])
                     steps.append(RunAll(link, {name: json.loads(value) for name, value in _SETTING.findall(line)}))
-    if not blocks:
-        steps += [Command(line, host) for host, line in _FINDING.findall(text)[:1]] or map(
-            Command, _LAST_WORDS.findall(text)[-1:]
-        )
+    if not steps:
+        steps += map(Command, _LAST_WORDS.findall(text)[-1:])
     return [step for place, step in enumerate(steps) if step not in steps[:place]]
