@@ -322,7 +322,7 @@ class History:
         """
         lines: list[str] = []
         for chapter in self.chapters:
-            if standing := self._get_standing_if_cut_off(chapter):
+            if standing := self._list_account(chapter):
                 lines += standing
                 continue
             for section in chapter.counted:
@@ -350,16 +350,27 @@ class History:
 
     @property
     def standing(self) -> list[str]:
-        """The lines in which cut-off chapters state what they changed and what to do next, and the open restarts."""
+        """The lines in which unfinished chapters state what they changed and what to do next, and the open restarts."""
         return [
-            line for chapter in self.chapters for line in self._get_standing_if_cut_off(chapter)
+            line for chapter in self.chapters for line in self._list_account(chapter)
         ] + self.describe_open_restarts()
 
-    def _get_standing_if_cut_off(self, chapter: ChapterHistory) -> Sequence[str]:
-        """Return a chapter's own account of its changes if it died or the rollout was stopped; otherwise ()."""
-        if self.stopped or chapter.interruption or chapter.outcome is Outcome.DIED:
-            return chapter.standing
-        return ()
+    def _list_account(self, chapter: ChapterHistory) -> Sequence[str]:
+        """Return a chapter's own account of its changes and of the way on, if that holds; otherwise ()."""
+        if not self.holds_account(chapter):
+            return ()
+        way_on = ": ".join(filter(None, [chapter.way_on.text, chapter.way_on.command]))
+        return [*chapter.standing, *filter(None, [way_on])]
+
+    def holds_account(self, chapter: ChapterHistory) -> bool:
+        """Return whether a chapter's `standing` tells how it has ended.
+
+        One without a way on was written only for the case that the chapter is cut off.
+        """
+        is_cut_off = bool(self.stopped or chapter.interruption) or chapter.outcome is Outcome.DIED
+        if chapter.way_on:
+            return is_cut_off or chapter.outcome.is_failure
+        return is_cut_off and bool(chapter.standing)
 
     @property
     def unfinished(self) -> list[str]:

@@ -100,7 +100,7 @@ def test_unhealthy_replacement_leaves_the_task_serving(
         host = site.names[task["host"]]
         for node in lab.nodes:
             ask(node, "touch /run/broken")
-        with pytest.raises(ApplyFailed, match="/a-picky: the deployment did not end"):
+        with pytest.raises(ApplyFailed, match="the deployment of /a-picky did not end"):
             operate("drain_slaves", hosts=host, minutes=0.1)
         assert (sizes(marathon)["/a-picky"], marathon.app("a-picky")["tasksHealthy"]) == (2, 1)
         assert json.loads(ask(lab.node(host), f"cat {SIZES}"))["/a-picky"] == 1

@@ -65,7 +65,7 @@ def test_stopped_slave_and_full_disk_are_drift(open_chapter: Open, without_slave
     assert "the disk is running out of space" in found
     check = open_chapter(ClusterCheck, "verify", **ELSEWHERE)
     check.findings()
-    with pytest.raises(DriftFound, match=f"explains: .*{without_slave.name}: the slave is missing"):
+    with pytest.raises(DriftFound, match=f"effects: .*{without_slave.name}: the slave is missing"):
         check.finish()
 
 

@@ -108,6 +108,7 @@ class ChapterRun:
         self._rolled_back: Sequence[StepEvent] = ()
         self._own_commands: list[str] = []
         self._conclusion: Sequence[str] = ()
+        self._standing: Sequence[str] = ()
         self._remembering = ExitStack()
         self._machines = Machines({host.name: host.roles for host in chapter.site.hosts}, chapter.site.mysql.host)
 
@@ -274,8 +275,18 @@ class ChapterRun:
         section = SectionHistory(number, title, self.chapter.mode, call=call or self._name_block(number))
         self.itinerary.called.append(number)
         recording = self.sections.recording(section, self._close_if_batch, self.failures.show_section)
-        with silence.remembering(), recording, trace.reporting_waits():
+        with silence.remembering(), recording, trace.reporting_waits(), self._noting_standing():
             yield section
+
+    @contextmanager
+    def _noting_standing(self) -> Iterator[None]:
+        """Add the chapter's account of the state to an error as notes: a program sees nothing but the error."""
+        try:
+            yield
+        except RunbookError as error:
+            for text in self._standing:
+                error.add_note(text)
+            raise
 
     def _name_block(self, number: str) -> str:
         """Return the `call` for a section that has none. A later run with the same `call` replaces the earlier one."""
@@ -322,6 +333,8 @@ class ChapterRun:
                 self._inputs.begin_rollback()
         if event.get("own_command"):
             self._own_commands.append(event["text"])
+        if kind == "standing":
+            self._standing = [*event["lines"], *(event[name] for name in ("hint", "command") if name in event)]
         if kind == "conclusion":
             self._conclusion = [event["verdict"], *event["commands"]]
         self._record.append(event)

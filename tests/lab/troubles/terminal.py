@@ -15,7 +15,7 @@ ROWS, COLUMNS = 24, 80
 
 _NEWS = r"(?:(?:new|worse|back|for [\w ]+): )?"
 _FINDING = re.compile(rf"(?m)^([✗⚠?]) {_NEWS}(?:(\S+(?:, \S+)*): )?.* \[([a-z-]+\.[a-z0-9-]+)\]$(?:\n +.*)*")
-_NEXT = re.compile(r"(?m)^ +next(?: \(on (\S+)\))?: (.*)")
+_NEXT = re.compile(r"(?m)(?:Run as root on (\S+))?:\n {15}(\S.*)")
 
 
 @dataclass(frozen=True)

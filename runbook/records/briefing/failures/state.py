@@ -4,7 +4,6 @@ from collections.abc import Sequence
 
 from runbook._util.wording import first
 from runbook.engine.modes import Mode
-from runbook.engine.outcomes import Outcome
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.changes import Result
 from runbook.records.history import ChapterHistory, History
@@ -19,15 +18,8 @@ _SENTENCES = {
 
 
 def find_account(history: History) -> ChapterHistory | None:
-    """Return the chapter whose own account of the state holds at the end of the run, if there is one.
-
-    An account without a next action was written only for the case that the run is cut off.
-    """
-    for chapter in reversed(history.chapters):
-        is_cut_off = history.stopped or chapter.interruption or chapter.outcome is Outcome.DIED
-        if chapter.way_on or (chapter.standing and is_cut_off):
-            return chapter
-    return None
+    """Return the chapter whose own account of the state holds at the end of the run, if there is one."""
+    return next(filter(history.holds_account, reversed(history.chapters)), None)
 
 
 def describe_state(record: ShownRecord, explained: Sequence[str] = ()) -> list[str]:

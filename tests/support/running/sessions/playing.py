@@ -174,7 +174,7 @@ class Person:
         if how not in ("stop", "kill"):
             status, shown = browser.run_and_read(source, cell)
             print(f"--- {move}: {status}\n{shown}")
-            assert how != "crashing" or "end after their start" in shown
+            assert how != "crashing" or "does not stay up" in shown
             return status
         hold, held = self.shop.home / "hold", self.shop.home / "held"
         held.unlink(missing_ok=True)
