@@ -93,7 +93,7 @@ class ChapterRun:
         self.values = StoredValues(chapter, self.scope)
         self.facts = FactKeeping(chapter, self.scope, expects_reads=expects_reads)
         self.diagnosis = SectionDiagnosis(chapter, self.sections)
-        self.failures = FailureDisplay(self)
+        self.failures = FailureDisplay(chapter, self.sections, self.own_cells)
         self.panels = LivePanels()
         self.launcher = Launcher.detect(is_page=chapter.is_page)
         if self.launcher.supervisor is not None:
@@ -103,11 +103,12 @@ class ChapterRun:
         self._is_finished = False
         self._has_closed = False
         self._inputs: Inputs | None = None
-        self.ending: Summary | RunbookError | None = None  # what the last cell shows
+        self._ending: Summary | RunbookError | None = None  # what the last cell shows
         self._may_leave_files = False
         self._rolled_back: Sequence[StepEvent] = ()
         self._own_commands: list[str] = []
         self._conclusion: Sequence[str] = ()
+        self._standing: Sequence[str] = ()
         self._remembering = ExitStack()
         self._machines = Machines({host.name: host.roles for host in chapter.site.hosts}, chapter.site.mysql.host)
 
@@ -139,7 +140,7 @@ class ChapterRun:
         self._record = ChapterRecord(self.chapter, self.launcher, observe, inputs)
         self.chapter.directory = self._record.directory
         ChapterRun.open_chapter = self.chapter
-        FailureDisplay.last = self.failures
+        FailureDisplay.last, self.failures.is_open = self.failures, True
         NamedHosts.of_open_chapter = self.scope.hosts
         exit_handlers.register(self.chapter.close)
         self._record.write_start()
@@ -274,8 +275,18 @@ class ChapterRun:
         section = SectionHistory(number, title, self.chapter.mode, call=call or self._name_block(number))
         self.itinerary.called.append(number)
         recording = self.sections.recording(section, self._close_if_batch, self.failures.show_section)
-        with silence.remembering(), recording, trace.reporting_waits():
+        with silence.remembering(), recording, trace.reporting_waits(), self._noting_standing():
             yield section
+
+    @contextmanager
+    def _noting_standing(self) -> Iterator[None]:
+        """Add the chapter's account of the state to an error as notes: a program sees nothing but the error."""
+        try:
+            yield
+        except RunbookError as error:
+            for text in self._standing:
+                error.add_note(text)
+            raise
 
     def _name_block(self, number: str) -> str:
         """Return the `call` for a section that has none. A later run with the same `call` replaces the earlier one."""
@@ -322,6 +333,8 @@ class ChapterRun:
                 self._inputs.begin_rollback()
         if event.get("own_command"):
             self._own_commands.append(event["text"])
+        if kind == "standing":
+            self._standing = [*event["lines"], *(event[name] for name in ("hint", "command") if name in event)]
         if kind == "conclusion":
             self._conclusion = [event["verdict"], *event["commands"]]
         self._record.append(event)
@@ -350,7 +363,8 @@ class ChapterRun:
         summary = self._record_outcome(is_abandoned=has_refused)
         summary = replace(summary, is_reviewable=self.launcher.standalone is not None and self._record.is_own)
         error = ending.find_error(self.chapter, summary)
-        self.ending = error or summary
+        self._ending = error or summary
+        self.sections.last_error = error
         if error is not None and self.launcher.is_by_hand:  # a traceback could show the table only as text
             display(summary)
             error.displayed = True
@@ -420,7 +434,7 @@ class ChapterRun:
             return
         if self._guard is not None:
             self._guard.is_closing = True
-        ChapterRun.open_chapter = None
+        ChapterRun.open_chapter, self.failures.is_open = None, False
         NamedHosts.of_open_chapter = None
         is_left = self._is_left()
         error = sys.exception()
@@ -432,12 +446,12 @@ class ChapterRun:
             cleanup.callback(setattr, self, "_has_closed", True)
             cleanup.callback(self._remembering.close)
             cleanup.callback(self._record.close)
-            cleanup.callback(lambda: self._record.keep_notebook(self.ending or error, is_left=is_left))
+            cleanup.callback(lambda: self._record.keep_notebook(self._ending or error, is_left=is_left))
             cleanup.callback(release)
             cleanup.callback(self.facts.end)
             cleanup.callback(self.panels.close)
             if is_left:
-                self.ending = self._record_outcome(is_abandoned=True)
+                self._ending = self._record_outcome(is_abandoned=True)
             self.own_cells.stop_counting()
             self._roll_back_untried_files()
             if reason := self._find_interruption():
