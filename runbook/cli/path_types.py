@@ -24,7 +24,7 @@ class PathType(click.Path):
     def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
         if isinstance(value, str):
             value = self._parse_path(value)
-        if ctx is not None and param is not None and param.name == "site":
+        if ctx is not None and isinstance(param, click.Argument) and str(value).endswith((".yml", ".yaml")):
             ctx.meta[SITE_FILE] = shlex.quote(str(value))
         return super().convert(value, param, ctx)
 

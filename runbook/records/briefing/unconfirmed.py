@@ -22,6 +22,8 @@ def lines(record: ShownRecord) -> Iterator[Line]:
     # The failure itself names a failed step that was rolled back.
     failed = {id(item) for item in record.changes if item.step and item.step.status is not Status.CHANGED}
     listed = [item for item in record.changes if item.result is not Result.ROLLED_BACK or id(item) not in failed]
+    if not record.verbose and any(chapter.way_on for chapter in record.history.chapters):  # its standing knows better
+        listed = [item for item in listed if item.result is not Result.UNKNOWN]
     for result, heading in _HEADINGS.items():
         changes = merge_hosts(change for change in listed if change.result is result)
         if changes:

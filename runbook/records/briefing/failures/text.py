@@ -10,7 +10,7 @@ from runbook.records.briefing.failures.failure import Failure
 from runbook.records.briefing.failures.merging import attach_causes, group_by_dead_host, merged
 from runbook.records.briefing.failures.reading import failures_of
 from runbook.records.briefing.failures.state import describe_state
-from runbook.records.briefing.failures.way_on import APPROVE, find_way_on, fit_hint
+from runbook.records.briefing.failures.way_on import find_way_on, fit_hint
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.journal import Entry
 from runbook.views.excerpts import evidence
@@ -60,8 +60,6 @@ def _shape_failure(record: ShownRecord, failure: Failure, way_on: NextAction) ->
     if failure.varies:
         details.append(Line(f"(shown for {failure.hosts[0]}; likewise for the others)", 1, "dim"))
     hints = [fit_hint(record, hint, way_on) for hint in failure.hints]
-    if failure.gate and way_on.text == APPROVE:  # the way on has the options that the hint names
-        hints = [hint for hint in hints if not hint.text.startswith(APPROVE)]
     return ShownFailure(
         _format_heading(record, failure, cause),
         details,

@@ -23,6 +23,8 @@ def fit_hint(record: ShownRecord, hint: str, way_on: NextAction) -> NextAction:
     """Return a hint as an action with this record's commands, and without an end that `way_on` repeats."""
     if way_on:
         hint = _REPEAT.sub("", hint).rstrip()
+    if way_on.text == APPROVE:
+        hint = re.sub(rf"[;.]? ?(?:otherwise,? |or,? )?{APPROVE} with .*", "", hint)
     return NextAction.of_hint(hint.replace(RESUME, _build_resume_command(record)))
 
 
