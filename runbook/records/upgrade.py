@@ -31,6 +31,8 @@ class FormatTraits:
     """A section no longer counts once a later attempt has repeated it."""
     marks_uncertain_steps: bool
     """A planned step states whether it is `uncertain`, and a plan counts each change once."""
+    announces_changes: bool
+    """Each change is recorded before it is sent. Otherwise a step that failed may have left one without a trace."""
     names_machines: bool
     """A step of a service has its `machines`. Otherwise only its label names them."""
     ends_with_last_section: bool
@@ -59,6 +61,7 @@ def traits_of(number: int) -> FormatTraits:
         has_expected_gates=number >= 4,
         replaces_repeated_sections=number >= 4,
         marks_uncertain_steps=number >= 5,
+        announces_changes=number >= 5,
         names_machines=number >= 6,
         ends_with_last_section=number >= 6,
         names_blamed_hosts=number >= 8,

@@ -193,7 +193,7 @@ class RestoreStanding:
         if not (DATABASE in left and DATABASE in compared and covers(compared[DATABASE], left[DATABASE])):
             return self.advise()
         items = [item for item in differences[DATABASE] if _may_concern(BackupSelection.of(left), item)]
-        written = [item.subject for item in items if item.only_rows and self._was_restored(item.subject)]
+        written = [item.subject for item in items if self._is_of_clients(item)]
         lacking = [item for item in items if item.subject not in written and not item.is_leftover]
         rest = {part: names for part, names in left.items() if part != DATABASE and differences.get(part, True)}
 
@@ -215,7 +215,8 @@ class RestoreStanding:
         if cleaning := self._describe_cleaning():
             lines.append(f"If you want to keep MySQL as it is, {cleaning}.")
         at_risk = [item.subject for item in lacking if item.overwrites]
-        if written and (names := _name_tables([item.subject for item in lacking])):
+        names = _name_tables([item.subject for item in lacking])
+        if written and names and not any(item.drops for item in lacking):  # --tables names only saved tables
             left = {DATABASE: names}
         else:
             at_risk += written
@@ -246,6 +247,12 @@ class RestoreStanding:
             )
         if others := [item.subject for item in lacking if item.subject not in doubtful]:
             yield f"The restore has not finished {first(others, _MOST_NAMED)}."
+
+    def _is_of_clients(self, item: Difference) -> bool:
+        """Return whether a difference is newer than the restore: rows in a restored table, or a table of their own."""
+        if item.drops:
+            return all(attempt.items is not None and item.subject not in attempt.items for attempt in self._tries)
+        return item.only_rows and self._was_restored(item.subject)
 
     def _was_restored(self, table: str) -> bool:
         """Return whether a run has given a table the saved rows, or has found it with them."""

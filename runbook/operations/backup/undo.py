@@ -301,9 +301,10 @@ class Undo:
         self.record_standing()
 
     def _settle_doubts(self, earlier: RestoreAttempt) -> dict[str, ItemChange]:
-        """Return this run's change of each item that an earlier run may have changed, and that is now restored."""
+        """Return this run's change of each item that an earlier run has left open, and that is now restored."""
         changes = self._attempt.items or {}
-        doubtful = (item for item in earlier.list_items(ItemChange.UNKNOWN) if item in changes)
+        left_open = (*earlier.list_items(ItemChange.UNKNOWN), *earlier.list_items(ItemChange.UNCHANGED))
+        doubtful = (item for item in left_open if item in changes)
         return {item: changes[item] for item in doubtful if changes[item] is not ItemChange.UNCHANGED}
 
     def end(self) -> None:

@@ -9,10 +9,11 @@ import re
 import shlex
 import sys
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from urllib.parse import quote
 
+from IPython.core.getipython import get_ipython
 from markupsafe import Markup
 
 from runbook._util.html_text import html
@@ -28,13 +29,12 @@ _NOTEBOOKS = {
     "status": "operations/investigate",
     "board": "operations/cluster_board",
     "console": "operations/registry_console",
-    "restore": "operations/restore",
-    "backup": "operations/backup",
     "check": "00_*",
 }
-"""The notebook that does what a command does. `operate` and `--chapters` name their own."""
+"""The notebook that does what a command does. The other commands name their own."""
 _OF_BACKUP = frozenset({"list", "verify", "prune", "extract", "keygen", "timers"})
 """The words after `runbook backup` that make it another command."""
+_OF_EVERY_RUN = ("site_file", "reason")
 _ANOTHER_RUN = re.compile(r"repeat th(?:is|e) (?:command|operation)|run the notebook again|rerun the chapter")
 _CODE = re.compile(r"(`[^`]*`|(?<= )-p \w+=[^\s,;]+)")
 
@@ -44,19 +44,24 @@ class Visit:
     """A notebook, and the parameters with which it does what a command does."""
 
     notebook: Path
-    settings: Mapping[str, str]
+    settings: Mapping[str, object]
 
 
 @dataclass(frozen=True)
 class NotebookAdvice:
-    """Renders actions for the `running` notebook. `holds_lock`: it must be finished before another one can apply."""
+    """Renders actions for the `running` notebook. `values` are its variables.
+
+    `holds_lock`: it must be finished before another one can apply.
+    """
 
     running: Path | None
     holds_lock: bool = False
+    values: Mapping[str, object] = field(default_factory=dict)
 
     @classmethod
     def here(cls, *, holds_lock: bool) -> NotebookAdvice:
-        return cls(notebook_copy.find_running(), holds_lock)
+        shell = get_ipython()
+        return cls(notebook_copy.find_running(), holds_lock, shell.user_ns if shell else {})
 
     def render_actions(self, actions: Sequence[NextAction]) -> Markup:
         """Return the actions as HTML, one below the other."""
@@ -113,7 +118,8 @@ class NotebookAdvice:
         applies = self.holds_lock and visit.settings.get("mode") == Mode.APPLY
         release = "run the last cell of this notebook, which releases the lock. Then " if applies else ""
         steps = Markup(", ").join(filter(None, [html(t"open {self._render_link(visit)}"), settings]))
-        return html(t"{release}{steps}, and run all cells.")
+        others = ", leave its other parameters at their defaults" if settings else ""
+        return html(t"{release}{steps}{others}, and run all cells.")
 
     def _render_link(self, visit: Visit) -> Markup:
         if visit.notebook == self.running:
@@ -126,11 +132,17 @@ class NotebookAdvice:
         try:
             name, settings = _translate(shlex.split(command))
             notebook = min(self._root.glob(f"{name}.ipynb"), default=None) if name else self.running
-            if notebook is None or not settings.keys() <= Notebook(notebook).defaults.keys():
-                return None
+            defaults = Notebook(notebook).defaults if notebook else {}
         except ValueError, OSError, ParameterError:
             return None
-        return Visit(notebook, settings)
+        if notebook is None or not settings.keys() <= defaults.keys():
+            return None
+        if notebook != self.running:
+            return Visit(notebook, settings)
+        # A command has none of the failed run's selections and approvals.
+        others = {name: value for name, value in defaults.items() if name not in (*settings, *_OF_EVERY_RUN)}
+        reset = {name: value for name, value in others.items() if self.values.get(name, value) != value}
+        return Visit(notebook, settings | reset)
 
 
 def _translate(words: Sequence[str]) -> tuple[str, dict[str, str]]:
@@ -140,7 +152,10 @@ def _translate(words: Sequence[str]) -> tuple[str, dict[str, str]]:
     if program != "runbook" or (verb == "backup" and _OF_BACKUP.intersection(arguments)):
         raise ValueError(words)
     if verb == "operate" and arguments:
-        return f"operations/{arguments[0]}", settings
+        return f"operations/{arguments[0]}", {**settings, "mode": settings.get("mode", Mode.PLAN)}
+    if verb in ("restore", "backup"):
+        default = Mode.APPLY if verb == "backup" else Mode.PLAN
+        return f"operations/{verb}", {**settings, "mode": settings.get("mode", default)}
     if verb in ("board", "console"):
         return _NOTEBOOKS[verb], {"mode": Mode.APPLY}
     if verb in _NOTEBOOKS:
@@ -168,6 +183,10 @@ def _split_options(words: Sequence[str]) -> tuple[dict[str, str], list[str]]:
     return settings, arguments
 
 
-def _render_settings(settings: Mapping[str, str]) -> Markup:
-    cells = [html(t"<code>{name} = {json.dumps(value, ensure_ascii=False)}</code>") for name, value in settings.items()]
+def _render_settings(settings: Mapping[str, object]) -> Markup:
+    """Return assignments as the first cell of a notebook has them, with texts in double quotes."""
+    cells = []
+    for name, value in settings.items():
+        literal = json.dumps(value, ensure_ascii=False) if isinstance(value, str) else repr(value)
+        cells.append(html(t"<code>{name} = {literal}</code>"))
     return Markup(", ").join(cells)

@@ -1,13 +1,13 @@
 """The next action in what a failure has printed."""
 
-import json
+import ast
 import re
 from dataclasses import dataclass
 
 _NEXT = re.compile(r"(?m)^( *)Next: +(.*(?:\n\1 +\S.*)*)")
 _LAST_WORDS = re.compile(r"(?m)(?:^To apply this plan|^To plan the repair|\brun): (runbook (?!.*\bSITE\b).*)")
 _LOCAL = re.compile(r"(?:!\S*/)?((?:runbook|papermill|ssh-keygen) .*[^.:,])")
-_SETTING = re.compile(r'(\w+) = ("[^"]*")')
+_SETTING = re.compile(r'(\w+) = ("[^"]*"|True|False)')
 
 
 @dataclass(frozen=True)
@@ -53,7 +53,9 @@ def find_steps(text: str) -> list[Step]:
                 if "run all cells" in line.lower():
                     steps += [RunLastCell()] * ("run the last cell" in line.lower())
                     link = "".join(re.findall(r"(?i)open the notebook \S+ <(\S+)>", line)[:1])
-                    steps.append(RunAll(link, {name: json.loads(value) for name, value in _SETTING.findall(line)}))
+                    steps.append(
+                        RunAll(link, {name: ast.literal_eval(value) for name, value in _SETTING.findall(line)})
+                    )
     if not steps:
         steps += map(Command, _LAST_WORDS.findall(text)[-1:])
     return [step for place, step in enumerate(steps) if step not in steps[:place]]

@@ -56,10 +56,13 @@ def find_way_on(record: ShownRecord, failures: Sequence[Failure]) -> NextAction:
     was_rolled_back = history.rolled_back_in == len(history.attempts)
     if was_rolled_back or any(failure.parameters for failure in failures) or (gates and history.inputs.get("plan")):
         return NextAction(f"{then}plan again", record.command(Mode.PLAN))
-    command = record.command(Mode.APPLY) if history.operation else _build_resume_command(record)
-    if gates:
-        return NextAction(APPROVE, command + _build_approve_options(record, gates))
-    return NextAction(f"{then}repeat the operation" if history.operation else f"{then}continue the run", command)
+    if gates:  # a resumed run keeps what this one has resolved, such as the backup `last`
+        return NextAction(APPROVE, _build_resume_command(record) + _build_approve_options(record, gates))
+    if not history.operation:
+        return NextAction(f"{then}continue the run", _build_resume_command(record))
+    if any(chapter.standing for chapter in history.chapters):  # it has changed something, and names no way on
+        return NextAction()
+    return NextAction(f"{then}repeat the operation", record.command(Mode.APPLY))
 
 
 def _build_resume_command(record: ShownRecord) -> str:

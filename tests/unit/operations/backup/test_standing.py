@@ -105,3 +105,11 @@ def test_the_mark_and_the_file_of_another_selection_stay() -> None:
     advice = compared(standing(other, run("x=replaced", parts={"database": ("d.x",)})), rows("x"))
     assert "rm -f entry`" in advice.hint
     assert "runbook_restore_unfinished" not in advice.hint
+
+
+def test_a_table_that_clients_have_created_since_is_kept() -> None:
+    created = Difference("mysql", "table d.n", "not in the backup", drops=True)
+    advice = compared(standing(run("x=replaced")), created)
+    assert "Clients have written to d.n since the restore." in advice.lines
+    assert not advice.command
+    assert compared(standing(run("x=replaced n=unchanged")), created).command

@@ -63,3 +63,10 @@ def test_a_sentence_names_notebooks_and_settings():
         'Look in the notebook cluster_board with mode = "apply", or pass version = "<V>"; then run all cells again.'
     )
     assert "&lt;V&gt;" in page
+
+
+def test_a_command_that_plans_drops_the_mode_the_selection_and_the_approvals_of_the_failed_run():
+    values = {"site_file": "mine.yml", "mode": "apply", "tables": "shop.orders", "approve_all": True, "only": ""}
+    advice = NotebookAdvice(APP.with_name("restore.ipynb"), values=values)
+    page = advice.render_actions([NextAction("plan the rest", "runbook restore mine.yml --only data")])
+    assert 'set only = "data", mode = "plan", approve_all = False, tables = "" in the first cell' in page.striptags()
