@@ -11,6 +11,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Self
 
+lazy from rich.console import Console
+
 MAY_HAVE_CHANGED = "the change may have been made"
 """Ends the summary of a step whose script was cut off."""
 RENEW = "renew the shipped notebooks with `runbook init --upgrade DIRECTORY`"
@@ -71,8 +73,15 @@ class RunbookError(Exception):
         return self
 
     def _render_traceback_(self) -> list[str]:
-        """Return what IPython shows instead of a traceback, in a kernel that has opened no chapter."""
-        return [f"{type(self).__name__}: {self}"]
+        """Return what a kernel without a chapter shows instead of a traceback: the error's result, then its message."""
+        lines = [f"{type(self).__name__}: {self}"]
+        result = getattr(self, "result", None)
+        if result is not None and not getattr(self, "displayed", False):
+            console = Console(width=120, color_system="standard", force_terminal=True, no_color=False)
+            with console.capture() as text:
+                console.print(result)
+            lines.insert(0, text.get())
+        return lines
 
 
 class ResultError(RunbookError):

@@ -14,7 +14,7 @@ lazy from rich.console import Console, ConsoleOptions, RenderResult
 from runbook._util.html_text import html
 from runbook.views.cells import to_typed
 from runbook.views.marks import MARKS
-from runbook.views.next_action import NextAction
+from runbook.views.next_action import NextAction, as_sentence
 from runbook.views.tables import Table
 lazy from runbook._util.wording import plural
 
@@ -119,7 +119,10 @@ class Finding:
     def next_action(self) -> NextAction:
         if not self.command:
             return NextAction.of_hint(self.hint)
-        return NextAction(self.hint, self.command, self.command_host)
+        if self.command_host:
+            return NextAction(self.hint, self.command, self.command_host)
+        purpose = "To see the tasks and their logs, run" if self.command.startswith("runbook board ") else "Run"
+        return NextAction(f"{as_sentence(self.hint)} {purpose}".strip(), self.command)
 
     @property
     def next_step(self) -> str:

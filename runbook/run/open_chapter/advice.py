@@ -81,11 +81,15 @@ class NotebookAdvice:
     def _render_action(self, action: NextAction) -> Markup:
         action = replace(action, text=_ANOTHER_RUN.sub(RUN_ALL, action.text))
         commands = action.command.splitlines()
-        sentence = self.render_text(re.sub(r"(?i) ?\brun:$", "", action.sentence))
+        text = re.sub(r"(?i) ?\brun:$", "", action.sentence)
+        sentence = self.render_text(text)
         if action.host:
             return html(t"{sentence}<br><code>{action.command}</code>")
         steps = [self._render_command(command) for command in commands]
-        return html(t"{sentence} {Markup('<br>Then ').join(steps)}") if steps else sentence
+        if not steps:
+            return sentence
+        joined = Markup("<br>Then ").join(steps)
+        return html(t"{sentence} {joined if text.endswith((':', ',', 'then')) else joined[:1].upper() + joined[1:]}")
 
     def render_text(self, text: str) -> Markup:
         """Return a sentence with a link in place of each command that has a notebook, and settings in place of `-p`."""

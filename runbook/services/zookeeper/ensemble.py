@@ -251,7 +251,7 @@ class Ensemble:
         remaining = synced if member is leaders[0] else synced + 1 - (member.mode == "follower")
         remaining = max(0, remaining - len(unreliable))
         needed = self._count_quorum_without(member)
-        text = f"{remaining} members in sync remain without {host}, quorum needs {needed}{remark}"
+        text = f"without {host}, ZooKeeper has {plural(remaining, 'member')} in sync, and its quorum needs {needed}{remark}"
         return self._build_outcome(remaining >= needed, text, hint)
 
     def _list_unreliable(self, stopped: EnsembleMember) -> list[EnsembleMember]:

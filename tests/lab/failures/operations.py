@@ -7,6 +7,7 @@ from tests.lab.failures.scene import SITE, Notebook, Scene, declare, enter, in_t
 DEAD = "/etc/yum.repos.d/extras.repo"
 MAINTAIN = "printf '#!/bin/sh\\n%s\\n' \"{}\" >maintain; chmod +x maintain"
 RETURN = f"runbook operate return_slaves {SITE} -p hosts=node3 --mode apply"
+MARATHON = "--from 4.2 --to 4.2"
 STRAY = "/etc/mesos-slave/work_dir.bak"
 REGISTRY = "docker ps -aq -f name=registry -f ancestor=lab/registry:2.8.2 | xargs docker {}"
 
@@ -72,9 +73,8 @@ SCENES = [
         cause="Marathon is stopped on node2, which is to stay when node3 gives up that role.",
         state="No member was changed, and Marathon runs on node1 and node3.",
         provoke=in_turn(_take_marathon_from_node3, on("node2", "systemctl stop marathon")),
-        run=f"runbook operate change_members {SITE} -p previous=parameters/before.yml",
-        is_gone=is_whole,
-        undo=on("node2", "systemctl start marathon"),
+        run=f"runbook operate change_members {SITE} -p previous=parameters/before.yml --mode apply",
+        undo=in_turn(on("node2", "systemctl start marathon"), declare(), enter(f"runbook apply {SITE} {MARATHON}")),
     ),
     Scene(
         name="prune-registry-stopped",

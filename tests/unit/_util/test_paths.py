@@ -66,7 +66,7 @@ def test_outside_a_working_directory_no_parent_is_searched(top: Path) -> None:
     (top / MANIFEST).unlink()
     os.chdir("staging")
     assert [upwards(name) for name in ("notebooks", "own")] == [Path("notebooks"), Path("own")]
-    assert "change to your working directory" in refusal("rollout ../sites/a.yml")
+    assert "Change to your working directory" in refusal("rollout ../sites/a.yml")
     assert f"because {top}/staging/notebooks does not exist" in refusal("backup ../sites/a.yml --directory store")
 
 

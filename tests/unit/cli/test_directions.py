@@ -58,7 +58,7 @@ def test_no_summary_of_a_command_is_cut() -> None:
 
 def test_hints_name_nothing_that_the_user_may_lack() -> None:
     Path("site.yml").write_text("")
-    assert "write `name` and `hosts`" in run("check site.yml")
+    assert "Write `name` and `hosts`" in run("check site.yml")
     Path("a.json").write_text(json.dumps(APP))
     run("export compose a.json --to new", 3)
     Path("new/decisions.yml").write_text("#" * (limits.LARGEST_FILE + 1))

@@ -90,7 +90,7 @@ def test_the_shipped_files_are_valid() -> None:
 def test_a_fault_of_a_cell_has_its_line_in_the_file_and_in_the_cell(above: str, line: str, message: str) -> None:
     path = write_notebook("21_mine", above + line)
     number = path.read_text().splitlines().index(f"    {json.dumps(line)}") + 1
-    assert run(2).startswith(f"{path}:{number}: cell 2, line 3: {message}")
+    assert run(2).startswith(f"✗ {path}:{number}: cell 2, line 3: {message}")
 
 
 @pytest.mark.parametrize(
@@ -106,7 +106,7 @@ def test_a_fault_of_a_cell_has_its_line_in_the_file_and_in_the_cell(above: str, 
 def test_a_damaged_notebook_is_one_problem(text: str) -> None:
     Path("notebooks/21_bad.ipynb").write_text(text)
     output = run(2)
-    assert output.startswith("notebooks/21_bad.ipynb:")
+    assert output.startswith("✗ notebooks/21_bad.ipynb:")
     assert "\n1 problem: " in output
     assert not own_code.find_problems([], Path("notebooks")), "it must not keep `check` from the hosts"
 

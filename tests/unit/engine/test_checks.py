@@ -51,7 +51,7 @@ def test_a_claim_is_evaluated_until_it_holds(emitted: list[events.Event]) -> Non
 
 def test_a_claim_that_never_holds_fails_with_its_last_evidence(emitted: list[events.Event]) -> None:
     began = time.monotonic()
-    with pytest.raises(CheckFailed, match=r"^the leader is gone; this does not hold( after \d s)?: never") as failed:
+    with pytest.raises(CheckFailed, match=r"^the leader is gone; expected( within \d s)?: never") as failed:
         check("never", lambda: CheckOutcome(False, "the leader is gone", hint="start it"), deadline=0.2, interval=0.05)
     assert 0.2 <= time.monotonic() - began < 5
     assert failed.value.hint == "start it"

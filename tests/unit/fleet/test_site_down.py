@@ -181,7 +181,7 @@ def test_no_attempt_applies_a_site_that_the_plan_did_not_show(operator, options,
     operator.answers = {"a": FAILED}
     plan = operator.run(f"plan sites {options}", status).record.directory
     operator.answers = {"l": FAILED}
-    assert "add --skip a" in operator.run(f"apply --plan {plan}", 2).output
+    assert "Add --skip a" in operator.run(f"apply --plan {plan}", 2).output
     assert operator.run(f"apply --plan {plan} --skip a", 1).sent == SITES[1:]
     operator.answers = {}
     resume = operator.offered("to continue")
@@ -210,8 +210,10 @@ def test_check_prints_one_line_for_a_site_and_the_way_to_all_its_findings(operat
     monkeypatch.setattr(health.preflight, "run", lambda site: report)
     operator.answers = {"k": SiteAnswer(result=health.check(None))}
     operator.run("check sites", 1)
-    (line,) = re.findall(r".*\bk\b.*", operator.output.replace(str(operator.record.directory), ""))
+    line, failure, _ = re.findall(r".*\bk\b.*", operator.output.replace(str(operator.record.directory), ""))
     assert "disks: node1: a disk is full: 99 % (and 1 more)" in line
+    assert failure == "✗ k: disks: node1: a disk is full: 99 %"
+    assert operator.offered("to ask these sites again") == "check sites/k.yml"
     command = operator.offered("for all findings of a site")
     for text in (operator.read("report.html"), operator.run(command.replace("SITE", "k"), 0).output):
         assert "node2: a disk is full: 99 %\n  hint: free space" in text

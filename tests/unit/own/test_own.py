@@ -135,8 +135,8 @@ def test_new_operation_applies(fleet: Fleet) -> None:
     ("section", "message"),
     [
         ("own:\n  banner:\n    text: [a]", "mine.yml:7: own.banner.text: expected a string, got a list"),
-        ("own:\n  banner:\n    txet: a", "mine.yml:7: own.banner.txet: unknown parameter\n  hint: did you mean text?"),
-        ("own:\n  baner: {}", "mine.yml:6: own.baner: no chapter declares this section\n  hint: did you mean banner?"),
+        ("own:\n  banner:\n    txet: a", "mine.yml:7: own.banner.txet: unknown parameter"),
+        ("own:\n  baner: {}", "mine.yml:6: own.baner: no chapter declares this section"),
     ],
 )
 def test_wrong_section_is_refused_before_anything_runs(fleet: Fleet, command: str, section: str, message: str) -> None:
@@ -170,7 +170,7 @@ def test_broken_module_is_named_with_its_line(text: str, message: str) -> None:
         ("chapter class", "is not the name of a Python module"),
         ("chapter file", "a built-in class or gate"),
         ("operation restart_docker", "a built-in class or gate"),
-        ("chapter other --notebooks none", "run `runbook init`"),
+        ("chapter other --notebooks none", "Run `runbook init`"),
     ],
 )
 def test_new_overwrites_nothing(directory: Path, arguments: str, message: str) -> None:

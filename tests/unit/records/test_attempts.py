@@ -253,7 +253,7 @@ def test_records_of_killed_processes_are_closed_with_the_evidence(
     for directory in (ended, restarted):
         assert verify(directory).verdict == "intact"
         assert record.history_of(directory).outcome is Outcome.DIED
-    assert str(content(ended)["stopped"]).startswith(f"process {here.pid} ended; the rollout ended without closing")
+    assert str(content(ended)["stopped"]).splitlines()[1].startswith(f"process {here.pid} ended; closed by ")
     assert [verify(directory).verdict for directory in (running, elsewhere)] == ["not closed"] * 2
     assert list(closing.close_dead(tmp_path)) == []
 

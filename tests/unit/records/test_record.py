@@ -169,7 +169,8 @@ def test_earlier_reason_of_an_abandoned_record_is_kept(tmp_path: Path) -> None:
     directory = small(tmp_path, {"event": "stopped", "reason": "interrupted by SIGTERM"})
     record.release(directory)
     stopped = closing.close_abandoned(directory, "power loss").stopped
-    assert str(stopped).startswith("interrupted by SIGTERM; power loss; the rollout ended without closing its record")
+    assert str(stopped).startswith("interrupted by SIGTERM; the rollout ended without closing its record")
+    assert "\npower loss; closed by " in str(stopped)
 
 
 def test_closed_and_modified_records_are_not_closed(tmp_path: Path, closed: Path) -> None:
@@ -237,7 +238,7 @@ def test_full_disk_at_any_moment_leaves_a_record_that_can_be_closed(tmp_path: Pa
         if verdict != "intact":
             stopped = closing.close_abandoned(directory, "the disk was full").stopped
             assert verify(directory).verdict == "intact", calls
-            assert str(stopped).startswith("the disk was full; the rollout ended without closing its record")
+            assert "\nthe disk was full; closed by " in str(stopped)
         calls += 1
     assert calls > 8
 

@@ -67,7 +67,7 @@ def test_head_has_outcome_operator_and_counts(page: Page, directory: Path) -> No
 
 
 def test_failures_are_at_the_top(page: Page) -> None:
-    assert page.texts.index("No package mesos available") < page.texts.index("Changes")
+    assert "No package mesos available" in "".join(page.texts[: page.texts.index("Changes")])
     assert page.texts.index("Changes") < page.texts.index("Notes and outputs") < page.texts.index("Steps and checks")
 
 

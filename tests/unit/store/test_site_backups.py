@@ -234,4 +234,4 @@ def test_before_the_first_backup_the_hint_needs_no_path(store: Store) -> None:
     file = site_file(store)
     shutil.rmtree(store.root)
     output = backup("list", file).output
-    assert ("runbook backup SITE" in output, "--to" in output) == (True, False)
+    assert (f"runbook backup {file}" in output, "--to" in output) == (True, False)

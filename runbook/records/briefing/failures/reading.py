@@ -223,7 +223,8 @@ def _read_diagnosis(record: ShownRecord, chapter: ChapterHistory, section: Secti
         finding = replace(Finding.from_row(row), involves=tuple(row.get("involves", ())))
         finding = replace(finding, subject=names.get(finding.subject, finding.subject))
         offered = row.get("offered_chapter")
-        if section.mode is Mode.APPLY and offered == chapter.number:  # the briefing's last lines tell the way on
+        is_other_host = record.history.traits.states_way_on and record.history.request.get("hosts")
+        if section.mode is Mode.APPLY and offered == chapter.number and not is_other_host:  # the way on does the same
             finding = replace(finding, command="")
         findings.append(finding)
     return findings

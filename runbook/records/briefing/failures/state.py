@@ -34,9 +34,9 @@ def describe_state(record: ShownRecord, explained: Sequence[str] = ()) -> list[s
 
 def _describe_changes(record: ShownRecord, explained: Sequence[str]) -> list[str]:
     if not record.history.traits.announces_changes:
-        return ["This record is too old to show all that the run has changed."]
+        return [*record.history.unknown, "This record is too old to show all that the run has changed."]
     if not record.changes:
-        return ["This run has changed nothing."]
+        return record.history.unknown or ["This run has changed nothing."]
     if all(change.result is Result.ROLLED_BACK for change in record.changes):
         return ["All changes of this run were rolled back."]
     sentences = []

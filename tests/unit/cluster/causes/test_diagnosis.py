@@ -22,6 +22,7 @@ from runbook.hosts.facts.system import ProgramPath, ReaderId
 from runbook.services.marathon.task_failures import FAILS, PULL_FAILS
 from runbook.site import Site
 from runbook.views.findings import Finding, Severity
+from runbook.views.lines import plain
 
 ALL = "zookeeper, mesos_master, mesos_slave, marathon, docker"
 Search = Callable[..., Diagnosis]
@@ -212,12 +213,12 @@ def test_only_the_daily_check_foresees(search: Search) -> None:
 
 def test_a_finding_in_full_has_one_line_of_masked_evidence_and_a_quoted_command() -> None:
     finding = cause("gone", on_host="ls {paths}").finding("node1", "app --password x\nmore", paths=["/a b", "$(c)"])
-    assert list(text.in_full(finding, [Finding("/web", "down", "", "")])) == [
+    assert plain(text.in_full(finding, [Finding("/web", "down", "", "")]), 100) == [
         "✗ node1: gone [test.gone]",
-        "  evidence: app --password ***",
-        "  explains: /web: down",
-        "  hint: repair node1",
-        "  next (on node1): ls '/a b' '$(c)'",
+        "  Evidence:    app --password ***",
+        "  Effects:     /web: down",
+        "  Next:        Repair node1. Run as root on node1:",
+        "               ls '/a b' '$(c)'",
     ]
 
 

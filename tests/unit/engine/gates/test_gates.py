@@ -67,9 +67,8 @@ def test_a_refusal_states_how_to_approve(emitted: list[events.Event], evidence: 
         Approval(approvals=(ApprovalParameters(gate="kill-task"),)).ask(NAME, QUESTION, evidence)
     assert refused.value.message.startswith(f"gate '{NAME}' was not approved: {QUESTION}")
     assert ("3 containers end" in refused.value.message) == (evidence is EVIDENCE)
-    assert f"plan: {GateRequest(NAME, QUESTION, evidence).plan}" in refused.value.message
-    assert "--yes" in str(refused.value.hint)
-    assert f"'{NAME}' to approvals" in str(refused.value.hint)
+    assert emitted[-1]["plan"] == GateRequest(NAME, QUESTION, evidence).plan
+    assert f"--approve {NAME}" in str(refused.value.hint)
     assert [(event["answer"], event["by"], event["how"]) for event in emitted] == [("refused", "", "")]
 
 
@@ -102,7 +101,7 @@ def test_the_message_names_why_an_approval_does_not_count() -> None:
 def test_yes_is_no_reason(emitted: list[events.Event]) -> None:
     with pytest.raises(GateRefused, match="--yes does not count: the site requires a reason") as refused:
         Approval(yes=True, require_reason=True).ask(NAME, QUESTION)
-    assert "with a reason" in str(refused.value.hint)
+    assert "--reason TEXT" in str(refused.value.hint)
     assert "run with --yes" not in str(refused.value.hint)
 
 
@@ -118,7 +117,7 @@ def test_wide_evidence_is_shown_without_loss() -> None:
     wide = pd.DataFrame({"host": ["node1"], "what ends": [" ".join(words)], "image": ["x" * 200]})
     with pytest.raises(GateRefused) as refused:
         Approval().ask(NAME, QUESTION, wide)
-    lines = refused.value.message.splitlines()[1:-1]
+    lines = refused.value.message.splitlines()[1:]
     assert set(words) <= set(" ".join(lines).replace(";", " ").split())
     assert "".join(lines).count("x") == 200
 

@@ -219,7 +219,7 @@ def test_a_part_that_fails_makes_the_backup_partial_and_the_run_fail(cluster: di
     whole = back_up()
     cluster |= LATER
     InMemory.hooks["apps.save"] = fail
-    with pytest.raises(BackupError, match=r"is partial: it lacks all or some of apps$"):
+    with pytest.raises(BackupError, match=r"is partial: it lacks all or some of apps\n"):
         back_up()
     partial = store().backups()[0][-1]
     assert ("database" in partial.manifest.parts, "apps" in partial.manifest.parts) == (True, False)

@@ -147,7 +147,7 @@ def test_accepted_changes_end_the_link_to_the_plan(cluster: Cluster) -> None:
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        (["--mode", "apply", "--approve", "restart-dokcer"], "did you mean restart-docker?"),
+        (["--mode", "apply", "--approve", "restart-dokcer"], "Did you mean restart-docker?"),
         (["--mode", "apply", "--approve", ""], "there is no gate ''"),
         (["--plan", "last"], "--plan needs --mode apply"),
         (["--mode", "apply", "--plan", ""], "--plan is empty"),

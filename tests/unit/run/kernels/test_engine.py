@@ -45,8 +45,8 @@ def recorded() -> dict[str, object]:
 @pytest.mark.parametrize(
     ("mode", "error"),
     [
-        ("apply", "ApplyFailed: node1: conf: exit status 1\n  hint: look at node1"),
-        ("verify", "ChapterFailed: 1 Practice: failed\nsection 1.5: node1: /etc/conf: exit status 1"),
+        ("apply", "✗ node1: conf: exit status 1 (section 1.5)\n  Next:        Look at node1."),
+        ("verify", "✗ node1: /etc/conf: exit status 1 (section 1.5)"),
     ],
 )
 def test_papermill_fails_with_the_chapter(run: Callable[..., Result], mode: str, error: str) -> None:

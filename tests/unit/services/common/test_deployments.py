@@ -31,7 +31,9 @@ def test_each_daemon_waits_before_it_is_interrupted(change: Change, waits: bool)
         )
         for guard in guards:
             outcomes = [claim.probe() for claim in guard("node1", change) if claim.claim == CLAIM]
-            assert [(outcome.holds, outcome.text) for outcome in outcomes] == [(False, "running: d7 of /web")] * waits
+            assert [(outcome.holds, outcome.text) for outcome in outcomes] == [
+                (False, "Marathon is deploying /web (d7)")
+            ] * waits
 
 
 @pytest.mark.parametrize(

@@ -124,7 +124,7 @@ def test_a_failed_deployment_is_explained_in_a_table(
     monkeypatch.setattr(tenacity, "stop_after_delay", lambda _: tenacity.stop_after_attempt(1))
     opened.fake.runs = False
     chapter = opened("apply")
-    with pytest.raises(ApplyFailed, match="/hello: the deployment did not end within"):
+    with pytest.raises(ApplyFailed, match="the deployment of /hello did not end within"):
         chapter.deploy_app()
     assert "/hello: " in capsys.readouterr().out
 
@@ -158,7 +158,7 @@ def test_a_plan_names_no_task_that_its_apply_may_replace(opened: Opener) -> None
 def test_a_refused_gate_skips_the_drill_and_the_chapter_continues(opened: Opener) -> None:
     opened.fake.put(HELLO)
     chapter = opened("apply")
-    assert skipped(chapter.run_crash_drill()).startswith("gate 'kill-task' was not approved: run with --approve")
+    assert skipped(chapter.run_crash_drill()).startswith("gate 'kill-task' was not approved: if you accept")
     assert [event["answer"] for event in opened.recorded("gate")] == ["refused"]
     assert [event["status"] for event in opened.recorded("step")] == ["skipped"]
     opened.fake.apps["/hello"]["tasks"] = []

@@ -277,7 +277,7 @@ def test_a_needed_member_is_not_stopped(
     os.utime(myid_path(cluster.site), (time.time() + 0.5,) * 2)
     step = replace(service(cluster.site), running=running)
     monkeypatch.setattr("runbook.services.zookeeper.guard.can_rejoin", lambda *_: CheckOutcome(True, "open"))
-    for first, message in ((FOLLOWER, "1 members in sync remain"), (REFUSING, "its process runs")):
+    for first, message in ((FOLLOWER, "has 1 member in sync"), (REFUSING, "its process runs")):
         answer(monkeypatch, first, serving("leader", 1), WAITING)
         with pytest.raises(CheckFailed, match=message):
             cluster.apply(step)

@@ -5,6 +5,7 @@ from itertools import combinations
 
 import pytest
 
+from runbook._util.wording import plural
 from runbook.engine.change import Change
 from runbook.engine.checks import CheckOutcome
 from runbook.errors import StepFailed
@@ -42,7 +43,10 @@ def test_a_member_is_spared_only_if_a_majority_serves_without_it(voters: int, up
     members, needed = led(voters, up), MAJORITY[voters]
     for host in ("node1", "node2"):
         outcome = members.can_spare(host)
-        assert outcome.text == f"{up - 1} members in sync remain without {host}, quorum needs {needed}"
+        assert (
+            outcome.text
+            == f"without {host}, ZooKeeper has {plural(up - 1, 'member')} in sync, and its quorum needs {needed}"
+        )
         assert outcome.holds is members.does_without(host) is (up - 1 >= needed)
 
 
@@ -90,14 +94,17 @@ def test_no_host_leaves_a_quorum_that_needs_a_member_without_readable_data(unrel
 
 def test_a_refusal_counts_no_fewer_than_no_members_and_names_the_first_unreadable_one() -> None:
     outcome = ensemble(serving("leader", 0), DISK_FAILED, replace(DISK_FAILED, unread="it hangs")).can_spare("node1")
-    assert outcome.text.startswith("0 members in sync remain")
+    assert "has 0 members in sync" in outcome.text
     assert outcome.text.endswith("cannot be read: node2 (Input/output error)")
     assert outcome.hint.endswith("on node2")
 
 
 def test_a_leader_without_followers_in_sync_counts_itself() -> None:
     outcome = ensemble(serving("leader", 0), OBSERVER).can_spare("node2")
-    assert (outcome.holds, outcome.text) == (True, "1 members in sync remain without node2, quorum needs 1")
+    assert (outcome.holds, outcome.text) == (
+        True,
+        "without node2, ZooKeeper has 1 member in sync, and its quorum needs 1",
+    )
 
 
 def test_no_stop_counts_on_a_member_whose_files_cannot_be_read(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -160,10 +167,16 @@ def test_the_longest_list_of_a_successor_decides_whether_the_leader_restarts() -
 @pytest.mark.parametrize(
     ("members", "text"),
     [
-        (ensemble(serving("leader", 0), STOPPED), "0 members in sync remain without node1, quorum needs 2"),
-        (ensemble(serving("leader"), STOPPED), "0 members in sync remain without node1, quorum needs 2"),
+        (
+            ensemble(serving("leader", 0), STOPPED),
+            "without node1, ZooKeeper has 0 members in sync, and its quorum needs 2",
+        ),
+        (
+            ensemble(serving("leader"), STOPPED),
+            "without node1, ZooKeeper has 0 members in sync, and its quorum needs 2",
+        ),
         (replace(ensemble(serving("leader"), FOLLOWER), config=GROUPS), "0 of 1 followers are in sync"),
-        (ensemble(serving("leader", 0)), "0 members in sync remain without node1, quorum needs 1"),
+        (ensemble(serving("leader", 0)), "without node1, ZooKeeper has 0 members in sync, and its quorum needs 1"),
         (ensemble(FOLLOWER, serving("leader", 2), serving("leader", 2), FOLLOWER), "node2, node3 leads"),
         (ensemble(FOLLOWER, replace(serving("leader", 2), problem="mntr"), FOLLOWER), "node2 leads: mntr"),
         (ensemble(FOLLOWER, WAITING, FOLLOWER), "the members are electing a leader"),

@@ -127,6 +127,6 @@ def test_old_tasks_whose_command_check_has_renewed_their_status_are_not_young():
 
 def test_a_watch_fails_for_an_app_that_keeps_dying_although_no_task_ends_meanwhile(monkeypatch):
     cluster = live_through(["status 0"] * 3, 90)
-    client = SimpleNamespace(apps_with_tasks=lambda: marathon.listed_apps(cluster))
+    client = SimpleNamespace(apps_with_tasks=lambda: marathon.listed_apps(cluster), find=lambda _: None)
     monkeypatch.setattr(watch, "ExaminedCluster", lambda _: cluster)
     assert "a task ended with status 0 after 90 s" in watch.watch_apps(SITE, client, {"/web"}).text
