@@ -9,6 +9,7 @@ from enum import IntEnum
 from kazoo.protocol.states import ZnodeStat
 lazy import pandas as pd
 
+from runbook._util.wording import plural
 from runbook.engine.checks import CheckOutcome
 from runbook.errors import ServiceError
 from runbook.hosts.presence import Presence
@@ -251,7 +252,8 @@ class Ensemble:
         remaining = synced if member is leaders[0] else synced + 1 - (member.mode == "follower")
         remaining = max(0, remaining - len(unreliable))
         needed = self._count_quorum_without(member)
-        text = f"without {host}, ZooKeeper has {plural(remaining, 'member')} in sync, and its quorum needs {needed}{remark}"
+        in_sync = plural(remaining, "member")
+        text = f"without {host}, ZooKeeper has {in_sync} in sync, and its quorum needs {needed}{remark}"
         return self._build_outcome(remaining >= needed, text, hint)
 
     def _list_unreliable(self, stopped: EnsembleMember) -> list[EnsembleMember]:

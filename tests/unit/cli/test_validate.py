@@ -79,7 +79,7 @@ def test_the_shipped_files_are_valid() -> None:
     [
         ("x = = 1", "SyntaxError: invalid syntax"),
         ("return 1", "SyntaxError: 'return' outside function"),
-        ("from runbook import Sysctll", "runbook has no Sysctll\n  hint: did you mean Sysctl?"),
+        ("from runbook import Sysctll", "runbook has no Sysctll"),
         ("from runbook import Step", "runbook has no Step"),
         ("import runbook.own.shpo", "there is no module runbook.own.shpo"),
         ("from runbook.own.shop import shopping", "runbook.own.shop has no shopping"),

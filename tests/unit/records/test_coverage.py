@@ -107,7 +107,7 @@ def test_change_without_a_result_is_unknown(tmp_path: Path) -> None:
     assert record.history_of(directory).unknown == ["section 1.1: started, result unknown: node1: service"]
     assert content["unknown"] == 1
     assert [change["step"] for change in content["chapters"][0]["sections"][0]["unknown"]] == ["service"]
-    assert "started, result unknown" in (directory / REPORT).read_text()
+    assert "were sent without an answer" in (directory / REPORT).read_text()
 
 
 def test_report_of_a_plan_has_its_gates_and_outages_come_first(tmp_path: Path) -> None:

@@ -1,6 +1,7 @@
 """Find the failures in a record: one for each occurrence."""
 
 import re
+import textwrap
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
@@ -170,6 +171,10 @@ def _build_error_failure(section: SectionHistory, failures: Sequence[Failure]) -
     message = parts.get("message", "")
     if refused := [gate for gate in section.gates if gate.name == parts.get("gate")]:
         return Failure(f"gate '{parts['gate']}' was not approved\n{message}".strip(), gate=refused[-1])
+    first_line, _, output = message.partition("\n")
+    if output and (same := [failure for failure in failures if failure.message == first_line]):
+        same[0].logs.append(textwrap.dedent(output))  # the step has the first line, and its error what was printed
+        return None
     if message and not any(message in failure.message for failure in failures):
         return Failure(message)
     if not failures or (section.error and not parts):

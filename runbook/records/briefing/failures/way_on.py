@@ -42,6 +42,8 @@ def find_way_on(record: ShownRecord, failures: Sequence[Failure]) -> NextAction:
     then = "Then " if hints or any(failure.action for failure in failures) else ""
     if not then and any(failure.parameters for failure in failures):
         then = "Correct the parameter, then "
+    elif not then and any(failure.steps for failure in failures):
+        then = "Remove the cause, then "
     if not history.options:
         return NextAction() if gates and hints else NextAction(f"{then}run the notebook again")
     if history.awaits_rollback:

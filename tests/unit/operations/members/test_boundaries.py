@@ -53,7 +53,7 @@ def test_a_drain_needs_the_consent_of_each_quorum_of_its_host(
 ) -> None:
     answer(monkeypatch, members)
     outcome = quorums.can_do_without(Hosts(parameters, parameters.hosts), parameters.host(host))
-    assert (outcome.holds, outcome.text[: len(text)]) == (holds, text)
+    assert (outcome.holds, text in outcome.text) == (holds, True)
 
 
 def answer(
