@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from copy import deepcopy
 
 from runbook._util.wording import duration, first, plural
+from runbook.cluster.causes import Area
 from runbook.cluster.cluster import Cluster
 from runbook.engine.checks import wait_for
 from runbook.engine.gates.limit import part_of_a_change
@@ -165,6 +166,7 @@ class ReturnSlaves(SlaveOperation):
     """Put drained slaves back into service. The inverse is `DrainSlaves`."""
 
     number = "return_slaves"
+    areas = (Area.HOST, Area.SLAVES)
     title = "Return slaves"
     needs = ("mesos_slave",)
 

@@ -35,16 +35,20 @@ def describe_state(record: ShownRecord, explained: Sequence[str] = ()) -> list[s
 def _describe_changes(record: ShownRecord, explained: Sequence[str]) -> list[str]:
     if not record.history.traits.announces_changes:
         return [*record.history.unknown, "This record is too old to show all that the run has changed."]
-    if not record.changes:
-        return record.history.unknown or ["This run has changed nothing."]
-    if all(change.result is Result.ROLLED_BACK for change in record.changes):
+    changes = [(change.result, change.sent.subject, change.hosts) for change in record.changes]
+    listed = {(change.sent.host, change.sent.step) for change in record.changes}
+    for _, section in record.sections:  # the writes of tests, which are no changes
+        changes += [(Result.UNKNOWN, label, [host]) for host, label in section.unknown if (host, label) not in listed]
+    if not changes:
+        return ["This run has changed nothing."]
+    if all(result is Result.ROLLED_BACK for result, _, _ in changes):
         return ["All changes of this run were rolled back."]
     sentences = []
     for results, sentence in _SENTENCES.items():
         hosts: dict[str, list[str]] = {}
-        for change in record.changes:
-            if change.result in results and change.sent.subject not in explained:
-                hosts.setdefault(change.sent.subject, []).extend(change.hosts)
+        for result, subject, places in changes:
+            if result in results and subject not in explained:
+                hosts.setdefault(subject, []).extend(places)
         if names := [f"{subject} ({record.hosts(places)})" for subject, places in reversed(hosts.items())]:
             sentences.append(sentence.format(first(names, NAMED)))
     return sentences

@@ -44,8 +44,8 @@ def site(members: str, mesos: str = "", marathons: str = "", observers: str = ""
     [
         (site("123"), led(3, 3), "node3", True, "ZooKeeper has 2 members in sync"),
         (site("123"), led(3, 2), "node2", False, "ZooKeeper has 1 member in sync"),
-        (site("123", observers="3"), led(2, 2, OBSERVER), "node3", True, "complete; ZooKeeper: 2 members in sync"),
-        (site("1234", "124", observers="4"), led(3, 3, OBSERVER), "node1", True, "complete; ZooKeeper: 2 members"),
+        (site("123", observers="3"), led(2, 2, OBSERVER), "node3", True, "ZooKeeper has 2 members in sync"),
+        (site("1234", "124", observers="4"), led(3, 3, OBSERVER), "node1", True, "ZooKeeper has 2 members"),
     ],
 )
 def test_a_drain_needs_the_consent_of_each_quorum_of_its_host(
