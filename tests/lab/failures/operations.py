@@ -71,9 +71,10 @@ SCENES = [
     Scene(
         name="members-marathon-stopped",
         cause="Marathon is stopped on node2, which is to stay when node3 gives up that role.",
-        state="No member was changed, and Marathon runs on node1 and node3.",
+        state="Marathon has left node3, and is down on node2, so it runs only on node1.",
         provoke=in_turn(_take_marathon_from_node3, on("node2", "systemctl stop marathon")),
         run=f"runbook operate change_members {SITE} -p previous=parameters/before.yml --mode apply",
+        correct=on("node2", "systemctl start marathon"),
         undo=in_turn(on("node2", "systemctl start marathon"), declare(), enter(f"runbook apply {SITE} {MARATHON}")),
     ),
     Scene(
