@@ -141,7 +141,8 @@ class Identities:
         if piece is not None:
             wrong_key = "no matching keys" in str(piece).lower()
             message = "none of the given keys decrypts the backup" if wrong_key else f"cannot be decrypted: {piece}"
-            raise BackupError(message, "name the key of one of its recipients with --identity") from piece
+            hint = "pass --identity with the private key of a recipient that the backup's manifest.json lists"
+            raise BackupError(message, hint) from piece
 
 
 class _Source(ChunkReader):

@@ -101,7 +101,7 @@ def fetched_once(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_an_unknown_fact_is_no_change_and_no_good_verdict(
     operate: Operate, chapter: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def raise_unexpected(section: object, error: Exception) -> None:
+    def raise_unexpected(section: object, error: Exception, show: object) -> None:
         if not isinstance(error, RunbookError):
             raise error
 

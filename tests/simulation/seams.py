@@ -280,7 +280,7 @@ def _recording(*arguments: object, **options: object) -> SimpleNamespace:
     return SimpleNamespace(directory=Path(World.process.record.name), journal=journal, lock=None, **methods)
 
 
-def _raise_unexpected(section: object, error: Exception) -> None:
+def _raise_unexpected(section: object, error: Exception, show: object) -> None:
     """In place of showing the error of a section in plan and verify mode, which would hide a defect."""
     if not isinstance(error, RunbookError):
         raise error

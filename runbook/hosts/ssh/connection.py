@@ -165,7 +165,8 @@ def _build_connect_error(
                 f"{login} did not answer: no TCP connection", "check the address, the network and the firewall"
             )
         return HostUnreachable(
-            f"{login} cannot be reached: {reason_of(error)}", "check the address and the network, and that sshd runs"
+            f"{login} cannot be reached: {reason_of(error)}",
+            f"check the host's address and ssh.port in the parameters, and that its sshd listens on port {login.port}",
         )
     reason = transport.farewell or reason_of(error)
     if not transport.initial_kex_done:

@@ -243,8 +243,10 @@ class HostKeyPolicy(paramiko.MissingHostKeyPolicy):
             raise HostKeyChanged(
                 f"{login} presents a host key that differs from {login.known_hosts}: {fingerprint(key)} instead of "
                 f"{' or '.join(map(fingerprint, known.keys))}",
-                "find out why first: the host was reinstalled, or someone intercepts the connection; "
-                f"`ssh-keygen -R {login.host_key_name} -f {shlex.quote(str(login.known_hosts))}` removes the old key",
+                "find out why first: the host was reinstalled, or someone intercepts the connection. If its console "
+                "shows the new key too, remove the old one with "
+                f"`ssh-keygen -R {login.host_key_name} -f {shlex.quote(str(login.known_hosts))}`, and add the new one "
+                f"to {place_for_key(login)}",
             )
         if known.damaged:
             raise HostKeyUnknown(

@@ -115,6 +115,7 @@ class CollectDiagnostics(Operation):
         table = _build_host_table(bundle, collected, files)
         if len(errors) == len(names):
             message = f"no host answered; {bundle.directory} has only what this machine could read"
+            message += "".join(f"\n{name}: {errors[name]}" for name in names[:3])
             raise CheckFailed(message, "check the network and the SSH key: runbook check SITE", result=table)
         hosts = f"{len(answering)} of {plural(len(names), 'host')}"
         lines = [f"Collected {plural(len(files), 'file')} ({size(sum(files.values()))}) from {hosts}."]

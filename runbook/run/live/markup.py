@@ -6,7 +6,7 @@ from dataclasses import replace
 from markupsafe import Markup
 
 from runbook._util.html_text import html
-from runbook._util.wording import clock, duration, first, size
+from runbook._util.wording import clock, first, size
 from runbook.engine.checks import CheckResult
 from runbook.engine.modes import Verdict
 from runbook.engine.outcomes import describe_checks
@@ -85,9 +85,9 @@ def _merge_calls(parts: Iterable[Part]) -> ApplyResult | None:
     return ApplyResult(first(names, 2), calls[0].mode, tuple(step for call in calls for step in call.result))
 
 
-def ended(seconds: float) -> Markup:
+def ended(text: str) -> Markup:
     """Return the line that replaces the status at the end."""
-    return html(t'<small class="runbook-live">finished in {duration(seconds)}</small>')
+    return html(t'<small class="runbook-live">{text}</small>')
 
 
 def _wrap_in_div(*parts: Markup) -> Markup:

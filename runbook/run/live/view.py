@@ -11,6 +11,7 @@ from IPython.display import display
 
 from runbook import events
 from runbook._util.interactive import is_interactive, is_kernel
+from runbook._util.wording import duration
 from runbook.engine.modes import Mode
 from runbook.engine.results import ApplyResult
 from runbook.errors import DriftFound, ResultError, RunbookError
@@ -109,8 +110,8 @@ class LiveView:
             is_folded = isinstance(error, RunbookError) and not isinstance(error, DriftFound)
             self._parts.show(markup.final(unshown, is_folded=is_folded) if unshown else "", markup.final_text(unshown))
         if self._status.shown:
-            seconds = time.monotonic() - self._began
-            self._status.show(markup.ended(seconds), f"finished in {seconds:.0f} s")
+            text = f"{'stopped after' if error else 'finished in'} {duration(time.monotonic() - self._began)}"
+            self._status.show(markup.ended(text), text)
 
     def _add_event(self, event: events.Event) -> None:
         with self._lock:

@@ -160,8 +160,6 @@ def _translate(words: Sequence[str]) -> tuple[str, dict[str, str]]:
     if verb in ("restore", "backup"):
         default = Mode.APPLY if verb == "backup" else Mode.PLAN
         return f"operations/{verb}", {**settings, "mode": settings.get("mode", default)}
-    if verb in ("board", "console"):
-        return _NOTEBOOKS[verb], {"mode": Mode.APPLY}
     if verb in _NOTEBOOKS:
         return _NOTEBOOKS[verb], settings
     chapter = settings.pop("chapters", "")

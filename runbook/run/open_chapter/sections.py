@@ -81,11 +81,7 @@ class SectionLog:
             if self._chapter.mode is Mode.APPLY or isinstance(error, RecordError | ChapterMisused):
                 before_raising()
                 raise
-            display_result(error)
-            if isinstance(error, RunbookError):
-                show(error)
-            else:
-                print(f"section {section.number} failed: {traceback.format_exc()}", end="", file=sys.stderr, flush=True)
+            _show_section_error(section, error, show)
         except BaseException as stop:  # interrupted, or sys.exit: the section has no end to record
             self.running, self.last_error = None, stop
             if self._chapter.mode is Mode.APPLY:
@@ -184,6 +180,16 @@ def _build_read_at_field() -> dict[str, str]:
         return {}
     oldest = datetime.fromtimestamp(min(cache.used), UTC)
     return {"read_at": oldest.isoformat(timespec="milliseconds").replace("+00:00", "Z")}
+
+
+def _show_section_error(section: SectionHistory, error: Exception, show: Callable[[RunbookError], None]) -> None:
+    """Show the error of a failed section without ending the notebook. An unexpected error gets its traceback."""
+    display_result(error)
+    if isinstance(error, RunbookError):
+        show(error)
+    else:
+        text = "".join(traceback.format_exception(error)).rstrip()
+        print(f"section {section.number} failed: {text}", file=sys.stderr, flush=True)
 
 
 def display_result(error: BaseException) -> None:

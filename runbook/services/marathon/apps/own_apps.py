@@ -336,6 +336,8 @@ def judge_running(site: Site, apps: Sequence[App]) -> CheckOutcome:
             findings = explain_app(marathon, incomplete[0]["id"], lambda: slaves_of(site))
         text = "\n".join([_describe_counts(incomplete), *summarize(site, findings)])
         hint = next((finding.hint for finding in findings), "wait until its instances have started")
+        if findings and (key := incomplete[0]["id"][1:]) in site.declared_apps:
+            hint += f". The app is declared in {site.app_origin(key)}; an apply deploys your correction"
         return CheckOutcome(False, text, apps_table(incomplete), hint)
     if dying:
         texts = [f"{item.app.id} keeps dying: {item}; the last one {describe_death(item.deaths[0])}" for item in dying]

@@ -60,7 +60,7 @@ def test_another_notebook_can_apply_only_after_this_one_has_ended():
 def test_a_sentence_names_notebooks_and_settings():
     page = advise("look in `runbook board mine.yml`, or pass -p version=<V>; then repeat this command")
     assert page.striptags() == (
-        'Look in the notebook cluster_board with mode = "apply", or pass version = "<V>"; then run all cells again.'
+        'Look in the notebook cluster_board, or pass version = "<V>"; then run all cells again.'
     )
     assert "&lt;V&gt;" in page
 
