@@ -49,6 +49,8 @@ class SectionDiagnosis:
                 return cast(Result, error.result)
             if stopping.is_requested():  # whoever asked for the stop may kill the kernel soon
                 raise
+            if error.parts.diagnosis is not None:  # by an included chapter, which knows its service
+                raise
             require_fresh_facts()
             findings = self.explain(section, error)
             if not findings:

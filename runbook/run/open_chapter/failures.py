@@ -4,6 +4,7 @@ import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
+from importlib.resources import files
 from types import TracebackType
 from typing import Any, ClassVar
 
@@ -41,11 +42,6 @@ lazy from runbook.views.lines import UNWRAPPED, plain
 STOPPED = "The cell has stopped here."
 """Takes the place of the traceback below a failure. An empty one would make JupyterLab repeat the message."""
 _OF_OPENING = (ParameterError, LockHeld, LockUnavailable, SecretError)
-_REVEAL = Markup(
-    "<script>(box => requestAnimationFrame(() => document.activeElement?.isContentEditable"
-    ' || box.scrollIntoView({block: "center"})))(document.currentScript.parentElement)</script>'
-)
-"""Scrolls to the failure, unless the person is typing. Run All has left the view at the last cell."""
 
 
 class FailureDisplay:
@@ -173,5 +169,8 @@ def _format_text(failures: Sequence[ShownFailure]) -> str:
 def _display(failures: Sequence[ShownFailure], *, reveals: bool, holds_lock: bool) -> None:
     advice = NotebookAdvice.here(holds_lock=holds_lock)
     boxes = [failure.render(advice) for failure in failures]
-    content = html(t"<div>{boxes}{_REVEAL if reveals else ''}</div>")
+    if reveals:
+        script = Markup(files(__package__).joinpath("reveal.js").read_text(encoding="utf-8"))
+        boxes.append(html(t"<script>{script}</script>"))
+    content = html(t"<div>{boxes}</div>")
     display({"text/html": content, "text/plain": _format_text(failures)}, raw=True)
