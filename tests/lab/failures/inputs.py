@@ -96,4 +96,22 @@ SCENES = [
         again=f"runbook export kubernetes {SITE} --to exported",
         good=(0, 3),
     ),
+    Scene(
+        name="sign-with-locked-key",
+        cause="The signing key has a passphrase, and is not in an ssh-agent.",
+        state="The record is not signed, and otherwise intact.",
+        provoke=in_turn(plan, enter("ssh-keygen -qt ed25519 -N 'two words' -f parameters/locked.key")),
+        run="runbook record sign {record} --sign parameters/locked.key",
+        again="ssh-agent sh -c 'SSH_ASKPASS=./ask SSH_ASKPASS_REQUIRE=force ssh-add parameters/locked.key"
+        " && runbook record sign {record} --sign agent'",
+        correct=enter(r"printf '#!/bin/sh\necho two words\n' >ask; chmod +x ask"),
+    ),
+    Scene(
+        name="bundle-without-software",
+        cause="The only backup was made with --only apps, so it has no software for a bundle.",
+        state="No bundle was written, and the backup is intact.",
+        provoke=back_up,
+        run="runbook bundle make backups --identity parameters/backup.key --to site.tar",
+        correct=enter(f"runbook backup {SITE} --only parameters,software"),
+    ),
 ]

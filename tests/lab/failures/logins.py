@@ -1,9 +1,10 @@
-"""Failures to log in to the hosts. The hosts themselves are in order."""
+"""Failures to log in to the hosts. The cluster itself is in order."""
 
 from tests.lab.failures.desk import Desk
-from tests.lab.failures.scene import SITE, Notebook, Scene, declare, enter, in_turn
+from tests.lab.failures.scene import SITE, Notebook, Scene, declare, enter, in_turn, on
 
 KNOWN = "parameters/known_hosts"
+SUDO_RULE = "/etc/sudoers.d/password"
 ADOPT = f"runbook adopt {{node1}} --key parameters/id_ed25519 --known-hosts {KNOWN} --to parameters/found.yml"
 
 make_key = enter("ssh-keygen -qt ed25519 -N '' -C '' -f parameters/other_key")
@@ -53,5 +54,17 @@ SCENES = [
         provoke=lambda desk: desk.declare_host("node1", ssh={"user": "deploy"}),
         run=f"runbook fleet check {SITE}",
         correct=declare(),
+    ),
+    Scene(
+        name="sudo-wants-password",
+        cause="sudo on node2 asks the user deploy for a password, and ssh.become_password is not set.",
+        state="node2 was not read; nothing was changed, and the cluster works.",
+        provoke=in_turn(
+            declare(ssh__user="deploy", ssh__become="sudo"),
+            on("node2", f"umask 227; echo 'deploy ALL=(ALL:ALL) PASSWD: ALL' >{SUDO_RULE}"),
+        ),
+        run=f"runbook plan {SITE} --from 3.2 --to 3.2",
+        correct=on("node2", f"rm {SUDO_RULE}"),
+        undo=on("node2", f"rm -f {SUDO_RULE}"),
     ),
 ]

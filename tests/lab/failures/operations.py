@@ -32,6 +32,11 @@ def _mix_up_passwords(desk: Desk) -> None:
     desk.declare({"mysql.password": "file:new.password"})
 
 
+def _pin_to_node3(desk: Desk) -> None:
+    apps.put(constraints=[["hostname", "CLUSTER", desk.cluster.addresses["node3"]]])(desk)
+    apps.wait_until(apps.runs)(desk)
+
+
 SCENES = [
     Scene(
         name="status-slave-stopped",
@@ -126,5 +131,23 @@ SCENES = [
         again=RETURN,
         is_gone=is_whole,
         undo=in_turn(on("node3", f"rm -f {STRAY}"), lambda desk: is_whole(desk) or desk.must(RETURN)),
+    ),
+    Scene(
+        name="drain-app-cannot-move",
+        cause="A constraint pins /ticker to node3, so no other slave can take its task.",
+        state="node3 was not drained, and all its tasks still run there.",
+        provoke=_pin_to_node3,
+        run=f"runbook operate drain_slaves {SITE} -p hosts=node3",
+        correct=in_turn(apps.put(constraints=[]), apps.wait_until(apps.runs)),
+        undo=apps.remove,
+    ),
+    Scene(
+        name="status-docker-stopped",
+        cause="The service docker is stopped on node3.",
+        state="node3 can run no containers. The other two hosts, the masters and ZooKeeper work.",
+        provoke=on("node3", "systemctl stop docker"),
+        run=f"runbook status {SITE}",
+        is_gone=is_whole,
+        undo=on("node3", "systemctl start docker"),
     ),
 ]

@@ -15,11 +15,15 @@ SLOW = f"touch {HOME}/begun; timeout 120 sh -c 'until [ -e {HOME}/ready ]; do sl
 
 def write(script: str) -> Action:
     """Write the chapter 20. It makes a directory, builds an index with `script`, and then writes a file."""
-    cells = [
+    return write_cells(
         "from runbook import Command, Directory, File\n\n"
         f'run.apply([Directory("{HOME}"), Command("report index", "test -e {HOME}/index", {script!r})], "{HOST}")',
         f'run.apply([File("{HOME}/published", "yes")], "{HOST}")',
-    ]
+    )
+
+
+def write_cells(*cells: str) -> Action:
+    """Write the chapter 20, with these cells between those that open and finish it."""
 
     def write_notebook(desk: Desk) -> None:
         desk.must("runbook new notebook reports")

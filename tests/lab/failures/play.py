@@ -76,6 +76,7 @@ def _fail(scene: Scene, desk: Desk, run: str | Notebook, into: Path) -> Screen:
 
     def stops() -> bool:
         nonlocal is_stopped
+        scene.meanwhile(desk)
         if is_stopped or not (scene.stop_when and scene.stop_when(desk)):
             return False
         is_stopped = True

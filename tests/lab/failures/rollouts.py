@@ -1,30 +1,30 @@
 """Failures of apply and verify."""
 
-import psutil
-
 from tests.lab.failures import own_step
 from tests.lab.failures.desk import Desk
 from tests.lab.failures.scene import SITE, Notebook, Scene, declare, enter, in_turn, on, papermill
 from tests.lab.troubles import zookeeper
 from tests.support.lab.asking import wait_for
-from tests.support.running.entries import is_alive
 
 ZOOKEEPER = f"runbook apply {SITE} --chapters 1"
+REGISTRY_WEB = "docker {} registry-web"
 ROLLED_BACK = "The host that was tried has its former settings back and works; no other host was restarted."
 
 
 def _kill_an_apply(desk: Desk) -> None:
-    process = psutil.Process(own_step.begin(desk).process.pid)
-    family = [process, *process.children(recursive=True)]
-    for member in family:
-        member.kill()
-    wait_for(lambda: not any(map(is_alive, family)))
+    own_step.begin(desk).kill()
     own_step.let_end(desk)
 
 
 def _wait_for_the_other_run(desk: Desk) -> None:
     own_step.let_end(desk)
     wait_for(lambda: all(path.with_name("record.json").exists() for path in desk.directory.glob("outputs/*/*.jsonl")))
+
+
+def _edit_during_the_step(desk: Desk) -> None:
+    if own_step.has_begun(desk):
+        desk.declare({"marathon.watch_seconds": 2})
+        own_step.let_end(desk)
 
 
 SCENES = [
@@ -106,5 +106,43 @@ SCENES = [
         provoke=on("node2", "systemctl disable marathon"),
         run=f"runbook verify {SITE} --from 4.2 --to 4.2",
         undo=on("node2", "systemctl enable marathon"),
+    ),
+    Scene(
+        name="edited-while-open",
+        cause="The parameter file was saved with another value while the notebook's run was open.",
+        state="/srv/reports and its index were made on node2; the later cell has not run, so `published` is missing.",
+        provoke=own_step.write(own_step.SLOW),
+        run=Notebook("20_reports", {"mode": "apply"}),
+        meanwhile=_edit_during_the_step,
+        is_gone=own_step.is_published,
+        undo=own_step.remove,
+    ),
+    Scene(
+        name="run-command-fails",
+        cause="The cell's own command lists /srv/reports, which exists on node1 and node3, but not on node2.",
+        state="The command has succeeded on node1 and node3. It only reads, so nothing was changed.",
+        provoke=in_turn(
+            own_step.write_cells(f'run.run_command("ls {own_step.HOME}", read_only=True)'),
+            *(on(host, f"mkdir {own_step.HOME}") for host in ("node1", "node3")),
+        ),
+        run=Notebook("20_reports", {"mode": "apply"}),
+        correct=on("node2", f"mkdir {own_step.HOME}"),
+        undo=in_turn(own_step.remove, *(on(host, f"rm -rf {own_step.HOME}") for host in ("node1", "node3"))),
+    ),
+    Scene(
+        name="verify-registry-web-stopped",
+        cause="The container registry-web is stopped on node1.",
+        state="The registry's web page is down, while the registry itself works; verify has changed nothing.",
+        provoke=on("node1", REGISTRY_WEB.format("stop -t 1")),
+        run=f"runbook verify {SITE} --chapters 8",
+        undo=on("node1", REGISTRY_WEB.format("start")),
+    ),
+    Scene(
+        name="fleet-version-unavailable",
+        cause="The site lab declares docker.version 20.10.99-1, which no yum repository of its hosts has.",
+        state="The site has no plan that can be applied. Nothing was changed, and Docker runs as before.",
+        provoke=declare(docker__version="20.10.99-1"),
+        run=f"runbook fleet plan {SITE} --from 5.1 --to 5.1",
+        correct=declare(),
     ),
 ]

@@ -33,6 +33,7 @@ class Scene:
     cause, state: the answer key: what is wrong, and how things are after the failure.
     run: the command line or the notebook that fails. `{node1}` is that node's address, `{record}` the newest record.
     approves: the person's answer at the gates of that run. All later gates are approved.
+    meanwhile: what the person does during that run; it is called again and again.
     stop_when: once it holds, the person presses Ctrl-C or the stop button; `after_stop` follows.
     reports: the run only tells of an earlier failure, so its exit status may be 0.
     correct: what the next action leaves to the person. It comes before the printed commands.
@@ -48,6 +49,7 @@ class Scene:
     provoke: Action = nothing
     run: str | Notebook
     approves: bool = True
+    meanwhile: Action = nothing
     stop_when: Action | None = None
     after_stop: Action = nothing
     reports: bool = False

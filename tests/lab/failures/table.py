@@ -1,5 +1,7 @@
 """All scenes, by their names."""
 
-from tests.lab.failures import apps, inputs, logins, operations, rollouts
+from tests.lab.failures import apps, inputs, logins, operations, restores, rollouts
 
-SCENES = {scene.name: scene for area in (inputs, logins, apps, rollouts, operations) for scene in area.SCENES}
+_AREAS = (inputs, logins, apps, rollouts, operations, restores)
+
+SCENES = {scene.name: scene for area in _AREAS for scene in area.SCENES}

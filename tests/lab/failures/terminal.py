@@ -6,9 +6,11 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 
 import pexpect
+import psutil
 
 from tests.lab.troubles.terminal import Screen
-from tests.support.lab.asking import PATIENCE
+from tests.support.lab.asking import PATIENCE, wait_for
+from tests.support.running.entries import is_alive
 
 COLUMNS = 100
 _CONTROL = re.compile(r"(\x1b\[[0-9;?]*[A-Za-z]|\x1b\].*?(?:\x07|\x1b\\)|\r|\n)")
@@ -43,6 +45,14 @@ class Job:
                 self._received += self.process.after
                 self.process.sendline("yes" if approves else "no")
         return True
+
+    def kill(self) -> None:
+        """Kill the command with all its processes, and wait until they are gone."""
+        process = psutil.Process(self.process.pid)
+        family = [process, *process.children(recursive=True)]
+        for member in family:
+            member.kill()
+        wait_for(lambda: not any(map(is_alive, family)))
 
     def finish(self, *, approves: bool = True) -> Screen:
         self.watch(approves=approves)
