@@ -121,13 +121,14 @@ SCENES = [
         run=Notebook("operations/investigate", {"app": APP, "mode": "verify"}),
         correct=start_good,
     ),
-    _of_the_app(
+    Scene(
         name="revert-without-earlier-version",
         cause="Marathon has only one version of /ticker, so there is none to return to.",
         state="/ticker was not changed, and its only version runs.",
-        provoke=in_turn(start_good, version(mem=32)),
+        provoke=in_turn(start_good, version()),
         run=Notebook("operations/app", {"app": APP, "action": "revert", "mode": "apply"}),
-        again=DEPLOY,
+        correct=in_turn(version(mem=32), enter(DEPLOY)),
+        undo=remove,
     ),
     Scene(
         name="retire-declared-app",
@@ -149,10 +150,11 @@ SCENES = [
     ),
     _of_the_app(
         name="app-definition-refused",
-        cause="The new version of /ticker has backoffFactor 0.5, and Marathon demands at least 1.",
+        cause="The new version of /ticker has minimumHealthCapacity 50, and Marathon accepts only 0 to 1.",
         state="/ticker was not changed, and its former version runs.",
-        provoke=in_turn(start_good, version(backoffFactor=0.5)),
+        provoke=in_turn(start_good, version(upgradeStrategy={"minimumHealthCapacity": 50})),
         run=DEPLOY,
-        correct=version(backoffFactor=1.5),
+        correct=version(upgradeStrategy={"minimumHealthCapacity": 0.5}),
+        is_gone=lambda desk: runs(desk) and read(desk)["upgradeStrategy"]["minimumHealthCapacity"] == 0.5,
     ),
 ]

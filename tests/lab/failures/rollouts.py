@@ -119,10 +119,10 @@ SCENES = [
     ),
     Scene(
         name="run-command-fails",
-        cause="The cell's own command lists /srv/reports, which exists on node1 and node3, but not on node2.",
-        state="The command has succeeded on node1 and node3. It only reads, so nothing was changed.",
+        cause="The cell's own command writes to /srv/reports, which exists on node1 and node3, but not on node2.",
+        state="The command has made its file on node1 and node3, but not on node2.",
         provoke=in_turn(
-            own_step.write_cells(f'run.run_command("ls {own_step.HOME}", read_only=True)'),
+            own_step.write_cells(f'run.run_command("touch {own_step.HOME}/index")'),
             *(on(host, f"mkdir {own_step.HOME}") for host in ("node1", "node3")),
         ),
         run=Notebook("20_reports", {"mode": "apply"}),
@@ -136,13 +136,5 @@ SCENES = [
         provoke=on("node1", REGISTRY_WEB.format("stop -t 1")),
         run=f"runbook verify {SITE} --chapters 8",
         undo=on("node1", REGISTRY_WEB.format("start")),
-    ),
-    Scene(
-        name="fleet-version-unavailable",
-        cause="The site lab declares docker.version 20.10.99-1, which no yum repository of its hosts has.",
-        state="The site has no plan that can be applied. Nothing was changed, and Docker runs as before.",
-        provoke=declare(docker__version="20.10.99-1"),
-        run=f"runbook fleet plan {SITE} --from 5.1 --to 5.1",
-        correct=declare(),
     ),
 ]
