@@ -143,9 +143,9 @@ SCENES = [
     ),
     Scene(
         name="fleet-wrong-marathon-port",
-        cause="The site lab declares marathon.port 8090, but its Marathon listens on 8080.",
+        cause="The site lab declares marathon.http_port 8090, but its Marathon listens on 8080.",
         state="Marathon and the apps work, although they cannot be read; nothing was changed.",
-        provoke=declare(marathon__port=8090),
+        provoke=declare(marathon__http_port=8090),
         run=f"runbook fleet status {SITE}",
         correct=declare(),
     ),
