@@ -107,11 +107,11 @@ SCENES = [
         correct=enter(r"printf '#!/bin/sh\necho two words\n' >ask; chmod +x ask"),
     ),
     Scene(
-        name="bundle-without-software",
-        cause="The only backup was made with --only apps, so it has no software for a bundle.",
-        state="No bundle was written, and the backup is intact.",
-        provoke=back_up,
-        run="runbook bundle make backups --identity parameters/backup.key --to site.tar",
-        correct=enter(f"runbook backup {SITE} --only parameters,software"),
+        name="record-not-found",
+        cause="outputs has no record of that name: the run was made on another workstation.",
+        state="Nothing was shown or changed, and the one record that is here is intact.",
+        provoke=plan,
+        run="runbook record show outputs/20260105T091500Z-lab-4be1c7",
+        again="runbook record show last",
     ),
 ]
