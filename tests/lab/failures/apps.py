@@ -127,7 +127,7 @@ SCENES = [
         state="/ticker was not changed, and its only version runs.",
         provoke=in_turn(start_good, version()),
         run=Notebook("operations/app", {"app": APP, "action": "revert", "mode": "apply"}),
-        correct=in_turn(version(mem=32), enter(DEPLOY)),
+        correct=in_turn(lambda desk: desk.run_last_cell("operations/app"), version(mem=32), enter(DEPLOY)),
         undo=remove,
     ),
     Scene(
