@@ -133,6 +133,8 @@ def _describe_errors(history: FleetHistory) -> Iterator[str]:
             sites.setdefault(next(iter(state.result.findings), state.result.reason), []).append(state)
     for text, states in sites.items():
         message, _, hint = text.partition(HINT)
+        if history.order.command == "status" and not hint:
+            hint = f"find the cause: runbook status {shlex.quote(states[0].site.file)}"
         failure = ShownFailure.of_message(f"{', '.join(state.site.name for state in states)}: {message}", hint)
         changed = [state.site.name for state in states if history.may_have_changed(state)]
         now = f"this run may have changed {first(changed, NAMED)}" if changed else "this run has changed nothing there"

@@ -221,7 +221,8 @@ class Chapter:
             if failures := {host: output.failure() for host, output in outputs.items() if not output.ok}:
                 results = own_commands.list_failures(script, failures)
                 message = "\n".join(f"{result.host}: {result.step}: {result.summary}" for result in results)
-                raise StepFailed(message, "correct the command; if it may fail, let it end with `true`")
+                hint = "correct the command; if it may fail, let it end with `; true`"
+                raise StepFailed(message, hint).with_parts(message)
         else:
             outputs = {}
             if self.mode is Mode.PLAN:

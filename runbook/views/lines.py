@@ -64,7 +64,7 @@ def _wrap_text(text: str, width: int, line: Line) -> Iterator[str]:
         margin = INDENT * line.depth + " " * line.hang
     row = ""
     for blanks, word in _WORD.findall(text):
-        if row and cell_len(row + blanks + word) > width:
+        if len(row.strip()) > 1 and cell_len(row + blanks + word) > width:
             yield row
             row = margin + word
         else:

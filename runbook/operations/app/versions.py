@@ -121,7 +121,8 @@ class AppHistory:
         for version, app in self.definitions.items():
             if self.compare(self.current, without_fields(app, ["instances"])):
                 return version
-        raise StepFailed(f"Marathon has no earlier definition of {self.current['id']}", "edit the app, and deploy it")
+        hint = f"edit the app in the parameters, and deploy it: runbook operate app SITE -p app={name} --mode apply"
+        raise StepFailed(f"Marathon has no earlier definition of {name}", hint).with_parts(is_way_on=True)
 
     def _has_only_scaled(self, former: App) -> bool:
         fields = {item.field for item in self.compare(self.current, former)}

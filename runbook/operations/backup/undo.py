@@ -379,7 +379,7 @@ class NothingToUndo(Undo):
     def _advise(self) -> RestoreAdvice:
         command = f"{self._command} --backup {self._backup.id} {self._selection.options} --into"
         if not self._has_begun:
-            return RestoreAdvice([UNTOUCHED], "Plan the restore again.", f"{command} {shlex.quote(self._into)}")
+            return RestoreAdvice([UNTOUCHED], "Run the restore again.", "")  # the name may be what it has refused
         lines = ["The live data is unchanged.", f"The copy {self._into} may be incomplete. If it exists, remove it."]
         other = shlex.quote(f"{self._into.rstrip('/')}_2")
         return RestoreAdvice(lines, "Plan the restore again, under a new name.", f"{command} {other}")

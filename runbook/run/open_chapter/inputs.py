@@ -71,7 +71,7 @@ class Inputs:
             raise OutdatedInput(
                 f"{change} since chapter {self._chapter.number} was opened, so this cell has changed nothing",
                 f"rerun the cell with `{opening}`, and then the cells below it",
-            )
+            ).with_parts(is_way_on=True)
 
     def begin_cell(self) -> None:
         """Reset `has_begun`, so that the first change of the new cell checks the inputs again."""

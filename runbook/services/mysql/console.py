@@ -206,7 +206,10 @@ class SqlConsole:
                 raise StepFailed(message, "check MySQL's log, then repeat this command")
             patience = RESTART if self._is_lost else 0
             if problem := poll(self._open_session, until=lambda text: not text, seconds=patience, interval=1):
-                raise NotReady(problem, "run `runbook status SITE`, which shows why MySQL does not answer")
+                hint = "run `runbook status SITE`, which shows why MySQL does not answer"
+                if "(error 1045)" in problem:
+                    hint = "let mysql.root_password in the parameters refer to the password that MySQL has now"
+                raise NotReady(problem, hint)
         yield from self._send_request(statements)
 
     def _open_session(self) -> str:
