@@ -127,7 +127,8 @@ SCENES = [
         state="/ticker was not changed, and its only version runs.",
         provoke=in_turn(start_good, version()),
         run=Notebook("operations/app", {"app": APP, "action": "revert", "mode": "apply"}),
-        correct=in_turn(lambda desk: desk.run_last_cell("operations/app"), version(mem=32), enter(DEPLOY)),
+        correct=version(mem=32),
+        is_gone=lambda desk: read(desk)["mem"] == 32,
         undo=remove,
     ),
     Scene(

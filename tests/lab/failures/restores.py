@@ -43,12 +43,6 @@ def _kill_a_restore(desk: Desk) -> None:
     job.kill()
 
 
-def _ask_status(desk: Desk) -> None:
-    """Put the password right only if `status`, to which the failure refers, points to it."""
-    if "password" in desk.run(f"runbook status {SITE}").text:
-        desk.copy_secrets()
-
-
 prepare = in_turn(inputs.make_keys, declare(**BACKUPS))
 lose_a_row = in_turn(
     prepare,
@@ -118,6 +112,6 @@ SCENES = [
         state="The database was not saved. MySQL runs, and nothing on the cluster was changed.",
         provoke=in_turn(prepare, enter("echo of-another-site >parameters/mysql-root.password")),
         run=f"{BACK_UP} database",
-        correct=_ask_status,
+        correct=lambda desk: desk.copy_secrets(),
     ),
 ]
