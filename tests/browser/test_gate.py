@@ -80,7 +80,7 @@ def test_refused_gate_stops_the_notebook_with_a_hint(page: Page) -> None:
     assert message[message.rindex("GateRefused:") :].split("\n") == [
         "GateRefused: gate 'restart-docker' was not approved: restart docker on node1",
         "  node1: 3 <containers> end",
-        "  hint: the change was not made; run the cell again to be asked again",
+        "  hint: to be asked again, run the cell again",
     ]
     expect(output(page, 2)).to_have_count(0)
 

@@ -36,7 +36,7 @@ _OF_BACKUP = frozenset({"list", "verify", "prune", "extract", "keygen", "timers"
 """The words after `runbook backup` that make it another command."""
 _OF_EVERY_RUN = ("site_file", "reason")
 _ANOTHER_RUN = re.compile(r"repeat th(?:is|e) (?:command|operation)|run the notebook again|rerun the chapter")
-_CODE = re.compile(r"(`[^`]*`|(?<= )-p \w+=[^\s,;]+)")
+_CODE = re.compile(r"(`[^`]*`|(?<= )-p \w+=[^\s,;]+|(?<= )--[a-z][a-z-]+)")
 
 
 @dataclass(frozen=True)
@@ -100,6 +100,9 @@ class NotebookAdvice:
                 parts.append(html(t"{part}"))
             elif code.startswith("-p "):
                 parts.append(_render_settings(dict([code[3:].partition("=")[::2]])))
+            elif code.startswith("--"):  # an option that is a variable here
+                name = code[2:].replace("-", "_")
+                parts.append(html(t"<code>{name if name in self.values else code}</code>"))
             elif visit := self._find_visit(code):
                 settings = html(t" with {_render_settings(visit.settings)}") if visit.settings else ""
                 parts.append(html(t"{self._render_link(visit)}{settings}"))

@@ -1,6 +1,7 @@
 """Chapters, operations, gates and parameters of a user's own, in a working directory."""
 
 import json
+import re
 import shlex
 from collections.abc import Iterator
 from pathlib import Path
@@ -78,8 +79,10 @@ def test_new_chapter_applies_and_its_hint_approves_its_gate(fleet: Fleet, monkey
     file.parent.mkdir()
     file.write_text("earlier\n")
     refused = run(f"rollout {SITE} --mode apply", 1)
-    assert "add 'change-banner' to both own_gates and approvals" in " ".join(refused.output.split())
     assert file.read_text() == "earlier\n"
+    (offered,) = re.findall(r"runbook (apply --resume .* --approve change-banner)", refused.output)
+    run(offered)
+    assert file.read_text() != "earlier\n"
 
     write_site(fleet, SITE, "own_gates: [change-banner]\napprovals: [change-banner]\nown: {banner: {text: it's new}}")
     top = Path.cwd()

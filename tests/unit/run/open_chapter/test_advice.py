@@ -57,6 +57,13 @@ def test_another_notebook_can_apply_only_after_this_one_has_ended():
     assert 'href="operations/app.ipynb"' in page
 
 
+def test_an_option_becomes_the_notebook_s_variable_if_it_has_one():
+    advice = NotebookAdvice(APP, values={"save_to": ""})
+    assert (
+        advice.render_text("name it with --save-to, or use --json").striptags() == "name it with save_to, or use --json"
+    )
+
+
 def test_a_sentence_names_notebooks_and_settings():
     page = advise("look in `runbook board mine.yml`, or pass -p version=<V>; then repeat this command")
     assert page.striptags() == (
