@@ -45,7 +45,7 @@ def write(lab: JupyterLab, name: str, mode: str, call: str) -> None:
     lab.write(name, [opening, call, *["# a later cell\n" * 12] * 8, "chapter.finish()"])
 
 
-@pytest.mark.parametrize("mode", ["apply", "plan"])
+@pytest.mark.parametrize("mode", ["apply", pytest.param("plan", marks=pytest.mark.long(part="variants"))])
 def test_run_all_leaves_the_view_at_the_failure(jupyterlab: JupyterLab, browser: Browser, mode: str) -> None:
     write(jupyterlab, f"{mode}.ipynb", mode, "chapter.fail()")
     page = jupyterlab.open(browser, f"{mode}.ipynb")

@@ -12,7 +12,7 @@ from tests.support.running.sessions.playing import Person
 
 pytestmark = pytest.mark.slow
 LONG = pytest.mark.long(part="entries")
-IN_CI = (3, 4, 12)
+IN_CI = (3,)
 
 
 @pytest.mark.parametrize("seed", [pytest.param(seed, marks=() if seed in IN_CI else LONG) for seed in range(1, 31)])
