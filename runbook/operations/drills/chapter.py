@@ -190,10 +190,9 @@ class FailoverDrill(Operation):
             summary = f"gate {' or '.join(quoted)} was not approved"
             for host in scenarios[-1].victims:
                 StepResult(host, self._build_fault(scenarios[-1], host).name, Status.SKIPPED, summary).record()
-            if lab or "--yes" not in (refused.hint or ""):
-                raise
-            hint = f"add {' and '.join(quoted)} to approvals in the parameters: --yes approves a drill only on a lab"
-            raise GateRefused(refused.message, f"run with --approve {' --approve '.join(gates)}, or {hint}") from None
+            if not lab and self.yes:
+                refused.hint = "; ".join(filter(None, ["--yes approves a drill only on a lab", refused.hint]))
+            raise
 
     def _build_fault(self, scenario: Scenario, name: str) -> faults.InjectedFault:
         if scenario.drill == "partition":
