@@ -52,7 +52,7 @@ def test_cluster_takes_over_and_recovers(operate: Operate, drill: str, host: str
 
 def test_yes_approves_a_drill_only_on_a_lab(operate: Operate, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(chapter, "is_lab", lambda site: False)
-    with pytest.raises(GateRefused, match="--yes approves a drill only on a lab; .*--approve drill-quorum"):
+    with pytest.raises(GateRefused, match=r"--yes approves a drill only on a lab; .*--approve drill-quorum"):
         operate("failover_drill", drill="quorum")
 
 

@@ -190,7 +190,7 @@ class FailoverDrill(Operation):
             summary = f"gate {' or '.join(quoted)} was not approved"
             for host in scenarios[-1].victims:
                 StepResult(host, self._build_fault(scenarios[-1], host).name, Status.SKIPPED, summary).record()
-            if not lab and self.yes:
+            if not lab and approval.yes:
                 refused.hint = "; ".join(filter(None, ["--yes approves a drill only on a lab", refused.hint]))
             raise
 
