@@ -362,6 +362,11 @@ class History:
         way_on = ": ".join(filter(None, [chapter.way_on.text, chapter.way_on.command]))
         return [*chapter.standing, *filter(None, [way_on])]
 
+    def build_resume_command(self, argument: str) -> str:
+        """Return the command that continues this run. `argument` names its record, quoted for a shell."""
+        command = f"operate {self.operation}" if self.operation else "apply"
+        return f"runbook {command} --resume {argument}"
+
     def holds_account(self, chapter: ChapterHistory) -> bool:
         """Return whether a chapter's `standing` tells how it has ended.
 

@@ -75,10 +75,8 @@ class Resumption:
         # A glob or a directory may have more files now.
         compared = {name: None for name in present if name.startswith(APP_FILE) or name in further_paths} | recorded
         changed = tuple(name for name, digest in compared.items() if present.get(name) != digest)
-        verb = f"operate {history.operation}" if history.operation else "apply"
-        accepting = (
-            f"all sections then run again: runbook {verb} --resume {shlex.quote(str(directory))} --accept-changes"
-        )
+        resume = history.build_resume_command(shlex.quote(str(directory)))
+        accepting = f"all sections then run again: {resume} --accept-changes"
         if changed and not accept_changes:
             hint = f"restore the file, or continue with it; {accepting}"
             message = f"changed since {record.name_of(directory)} began"

@@ -25,7 +25,7 @@ def fit_hint(record: ShownRecord, hint: str, way_on: NextAction) -> NextAction:
         hint = _REPEAT.sub("", hint).rstrip()
     if way_on.text == APPROVE:
         hint = re.sub(rf"[;.]? ?(?:otherwise,? |or,? )?{APPROVE} with .*", "", hint)
-    return NextAction.of_hint(hint.replace(RESUME, _build_resume_command(record)))
+    return NextAction.of_hint(hint.replace(RESUME, record.history.build_resume_command(record.argument)))
 
 
 def find_way_on(record: ShownRecord, failures: Sequence[Failure]) -> NextAction:
@@ -46,8 +46,9 @@ def find_way_on(record: ShownRecord, failures: Sequence[Failure]) -> NextAction:
         then = "Remove the cause, then "
     if not history.options:
         return NextAction() if gates and hints else NextAction(f"{then}run the notebook again")
+    resume = history.build_resume_command(record.argument)
     if history.awaits_rollback:
-        return NextAction(f"{then}complete the rollback", _build_resume_command(record))
+        return NextAction(f"{then}complete the rollback", resume)
     if history.operation and not history.traits.states_way_on:  # its hints tell whether it may be repeated
         return NextAction()
     has_repair = history.operation or any(failure.action.command for failure in failures)
@@ -59,18 +60,12 @@ def find_way_on(record: ShownRecord, failures: Sequence[Failure]) -> NextAction:
     if was_rolled_back or any(failure.parameters for failure in failures) or (gates and history.inputs.get("plan")):
         return NextAction(f"{then}plan again", record.command(Mode.PLAN))
     if gates:  # a resumed run keeps what this one has resolved, such as the backup `last`
-        return NextAction(APPROVE, _build_resume_command(record) + _build_approve_options(record, gates))
+        return NextAction(APPROVE, resume + _build_approve_options(record, gates))
     if not history.operation:
-        return NextAction(f"{then}continue the run", _build_resume_command(record))
+        return NextAction(f"{then}continue the run", resume)
     if any(chapter.standing for chapter in history.chapters):  # it has changed something, and names no way on
         return NextAction()
     return NextAction(f"{then}repeat the operation", record.command(Mode.APPLY))
-
-
-def _build_resume_command(record: ShownRecord) -> str:
-    operation = record.history.operation
-    command = f"operate {operation}" if operation else "apply"
-    return f"runbook {command} --resume {record.argument}"
 
 
 def _build_approve_options(record: ShownRecord, gates: Sequence[str]) -> str:
