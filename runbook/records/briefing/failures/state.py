@@ -3,10 +3,11 @@
 from collections.abc import Sequence
 
 from runbook._util.wording import first
-from runbook.engine.modes import Mode
+from runbook.engine.modes import Mode, WriteState
 from runbook.records.briefing.shown import ShownRecord
 from runbook.records.changes import Result
 from runbook.records.history import ChapterHistory, History
+from runbook.records.section_history import list_active_checks
 
 NAMED = 3
 """Maximum number of changes that a sentence names."""
@@ -26,6 +27,8 @@ def describe_state(record: ShownRecord, explained: Sequence[str] = ()) -> list[s
     """Return sentences on what the run has left. `explained` are the subjects whose state a failure tells itself."""
     history = record.history
     if history.mode is not Mode.APPLY:
+        if any(check.state != WriteState.PLANNED for check in list_active_checks(history.sections)):
+            return [f"This {history.mode} has applied no step, but its active checks may have written to the cluster."]
         return [f"Nothing was changed: a {history.mode} only reads."]
     account = find_account(history)
     sentences = list(account.standing) if account else _describe_changes(record, explained)

@@ -22,3 +22,14 @@ def test_a_test_adds_one_line_and_changes_no_other(name, states, heading):
     after = [line for line in text_of(entries).splitlines() if line]
     after.remove(f"{heading}: app /x")
     assert after == before
+
+
+@pytest.mark.parametrize(("state", "only_reads"), [("planned", True), ("begun", False), ("done", False)])
+def test_failed_verify_claims_to_have_only_read_unless_a_test_has_written(state, only_reads):
+    entries = entries_of("stopped-daemon")
+    position = next(number for number, entry in enumerate(entries) if entry["event"] == "section_started")
+    test = {"event": "active_check", "service": "marathon", "subject": "/x", "text": "app /x", "state": state}
+    entries.insert(position + 1, entries[position] | test)
+    text = " ".join(text_of(entries).split())
+    assert ("Nothing was changed" in text) is only_reads
+    assert ("its active checks may have written" in text) is not only_reads
