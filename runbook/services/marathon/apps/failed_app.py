@@ -60,7 +60,7 @@ class FailedApp:
     @property
     def parts(self) -> ErrorParts:
         state = f"{app_state(self.app)} ({task_counts(self.app)})"
-        if app_state(self.app) == "running":
+        if self.end and app_state(self.app) == "running":
             state = "runs only between two crashes"
         state += ". Marathon has the new version, and keeps trying it" if self.revert else ". Marathon keeps trying it"
         logs = ((self.host, self.printed),) if self.printed else ()
