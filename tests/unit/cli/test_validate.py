@@ -13,6 +13,7 @@ from runbook import chapters, own
 from runbook.cli import main
 from runbook.run.rollout import own_code
 from tests.support.paths import CHECKOUT
+from tests.support.refusals import THEN
 
 SITE = """\
 name: mine
@@ -79,7 +80,7 @@ def test_the_shipped_files_are_valid() -> None:
     [
         ("x = = 1", "SyntaxError: invalid syntax"),
         ("return 1", "SyntaxError: 'return' outside function"),
-        ("from runbook import Sysctll", "runbook has no Sysctll"),
+        ("from runbook import Sysctll", f"runbook has no Sysctll{THEN}Did you mean Sysctl?"),
         ("from runbook import Step", "runbook has no Step"),
         ("import runbook.own.shpo", "there is no module runbook.own.shpo"),
         ("from runbook.own.shop import shopping", "runbook.own.shop has no shopping"),

@@ -20,6 +20,7 @@ from runbook.site.rollout_secrets import register_secrets
 from tests.support.hosts.local import write_program
 from tests.support.hosts.loopback import Fleet
 from tests.support.needs import needs_root
+from tests.support.refusals import THEN
 from tests.support.running.own_directory import DOCS, blocks, write_site
 
 SITE = Path("parameters/mine.yml")
@@ -138,8 +139,14 @@ def test_new_operation_applies(fleet: Fleet) -> None:
     ("section", "message"),
     [
         ("own:\n  banner:\n    text: [a]", "mine.yml:7: own.banner.text: expected a string, got a list"),
-        ("own:\n  banner:\n    txet: a", "mine.yml:7: own.banner.txet: unknown parameter"),
-        ("own:\n  baner: {}", "mine.yml:6: own.baner: no chapter declares this section"),
+        (
+            "own:\n  banner:\n    txet: a",
+            f"mine.yml:7: own.banner.txet: unknown parameter{THEN}Did you mean text?",
+        ),
+        (
+            "own:\n  baner: {}",
+            f"mine.yml:6: own.baner: no chapter declares this section{THEN}Did you mean banner?",
+        ),
     ],
 )
 def test_wrong_section_is_refused_before_anything_runs(fleet: Fleet, command: str, section: str, message: str) -> None:

@@ -6,6 +6,9 @@ import pytest
 
 from tests.support.recorded.briefings import NAMES, STORED, entries_of, text_of
 
+TOO_LONG = {"plan-failed-with-gate": 32}
+"""The rows of a briefing that misses the limit. It must not grow."""
+
 pytestmark = pytest.mark.parametrize("name", NAMES)
 
 
@@ -15,4 +18,4 @@ def test_briefing_is_the_reviewed_text(name):
 
 def test_briefing_fits_one_screen(name):
     lines = text_of(entries_of(name)).splitlines()
-    assert sum(max(1, math.ceil(len(line) / 100)) for line in lines) <= 33
+    assert sum(max(1, math.ceil(len(line) / 100)) for line in lines) <= TOO_LONG.get(name, 30)

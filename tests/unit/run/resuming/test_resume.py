@@ -21,6 +21,7 @@ from runbook.records.verification import verify
 from runbook.run.locks.lock_files import holder_of
 from runbook.run.rollout.request import RolloutRequest
 from runbook.site import Site
+from tests.support.refusals import THEN
 from tests.support.running.notebook_runs import SITE, Rollout, kernel_environment, kernels_of
 from tests.support.samples import records as sample_records
 
@@ -177,8 +178,8 @@ def test_operation_is_not_resumed_with_another_previous_file() -> None:
         ([], "Missing argument 'SITE'"),
         (["site.yml", "--accept-changes"], "--accept-changes needs --resume"),
         (["--resume", "x", "--mode", "apply", "--hosts", "node1"], "of the record: remove --mode, --hosts"),
-        (["site.yml", "--from", "3"], "no chapter from 3 to the last"),
-        (["site.yml", "--to", "1.9"], "Chapter 1 runs 1.2, 1.10"),
+        (["site.yml", "--from", "3"], f"no chapter from 3 to the last{THEN}available: 1, 2"),
+        (["site.yml", "--to", "1.9"], f"there is no section 1.9{THEN}Chapter 1 runs 1.2, 1.10"),
         (["site.yml", "--from", "1.10", "--to", "1.2"], "1.10 runs after 1.2"),
         (["site.yml", "--chapters", "2", "--to", "1.2"], "no chapter from the first to 1.2"),
         (["site.yml", "--hosts", ""], "'--hosts': a name is empty"),

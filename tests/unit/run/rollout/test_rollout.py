@@ -22,6 +22,7 @@ from runbook.run.locks.lock import SiteLock
 from runbook.run.rollout import run
 from runbook.run.rollout.interrupting import CLOSING, Interrupted, stop_on_signals
 from runbook.site import Site
+from tests.support.refusals import THEN
 from tests.support.running.notebook_runs import SITE, Rollout, chapters, kernel_environment, rollout
 from tests.support.samples import records
 from tests.support.samples.signers import make_key
@@ -268,7 +269,7 @@ def test_chosen_chapters_run_and_the_record_goes_to_outputs(tmp_path: Path) -> N
     ("options", "message"),
     [
         (["--mode", "aply"], "'aply' is not one of 'plan', 'apply', 'verify'"),
-        (["--chapters", "7"], "chapters: there is no chapter 7"),
+        (["--chapters", "7"], f"chapters: there is no chapter 7{THEN}available: 0"),
         (["--notebooks", "missing"], "name the directory of the notebooks with --notebooks"),
         (["--nothing"], "No such option"),
         (["--cell-timeout", "0"], "0 is not in the range x>=1"),
